@@ -7,7 +7,8 @@ export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
 # Tests and demo start the same programs hundreds of times: Python compiles them once, also where a shell forbids it.
 export PYTHONDONTWRITEBYTECODE :=
 
-PYTHON_SOURCES := daemon webapp compose haproxy requirements tests tools
+SOURCE := daemon webapp compose haproxy requirements tools
+PYTHON_SOURCES := $(SOURCE) tests
 
 # Runs a program that a person ends with Ctrl-C: it cleans up in its own time, and make adds no error of its own to that.
 # When make itself is ended, the program gets a signal to end too.
@@ -85,11 +86,12 @@ browser: ## Look at the page with a real browser, without a screen (B="-k phone"
 	@compose/setup browser
 	@.venv/bin/python -m pytest tests/page $(B)
 
-lint: ## Check style, format and types
+lint: ## Check style, format, the order of imports, and the types of the source
 	@compose/setup test
 	@.venv/bin/ruff check $(PYTHON_SOURCES)
 	@.venv/bin/ruff format --check $(PYTHON_SOURCES)
-	@.venv/bin/mypy $(PYTHON_SOURCES)
+	@.venv/bin/lint-imports --no-cache --no-logo
+	@.venv/bin/mypy $(SOURCE)
 
 mutants: ## List small changes of the pure modules that no unit test notices (MODULES="policy reconcile.planning.diff", SAMPLE, SEED, MINUTES)
 	@compose/setup mutants

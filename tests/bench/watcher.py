@@ -59,7 +59,7 @@ class SerfQuestions:
         self._monitor = self._seq + 1
         self.ask("monitor", {"LogLevel": "INFO"}, has_body=False)
 
-    def ask(self, command: str, arguments: dict[str, Any] | None = None, *, has_body: bool = True) -> Any:  # noqa: ANN401
+    def ask(self, command: str, arguments: dict[str, Any] | None = None, *, has_body: bool = True) -> Any:
         """Send a request, and return the body of its reply.
 
         Raises:

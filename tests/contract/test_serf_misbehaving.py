@@ -273,7 +273,7 @@ async def test_name_that_does_not_resolve_delays_no_other_seed(
     """The resolver has not answered yet when the other seed is joined."""
     answers, resolve = threading.Event(), socket.getaddrinfo
 
-    def resolve_late(*arguments: Any, **options: Any) -> object:  # noqa: ANN401  as the system's function has it
+    def resolve_late(*arguments: Any, **options: Any) -> object:
         return answers.wait(PATIENT_S) and resolve(*arguments, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve_late)

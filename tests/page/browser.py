@@ -107,11 +107,11 @@ class Browser:
         """Return the first element of this selector."""
         return self._driver.find_element(By.CSS_SELECTOR, selector)
 
-    def evaluate(self, script: str, *arguments: object) -> Any:  # noqa: ANN401  JSON can be anything
+    def evaluate(self, script: str, *arguments: object) -> Any:
         """Run a script of the test, also if the page's own scripts are disabled; return its result."""
         return self._driver.execute_script(script, *arguments)
 
-    def evaluate_later(self, script: str, *arguments: object) -> Any:  # noqa: ANN401  JSON can be anything
+    def evaluate_later(self, script: str, *arguments: object) -> Any:
         """Run a script; return the value that it passes to its function `done`."""
         return self._driver.execute_async_script(f"const done = arguments[arguments.length - 1]; {script}", *arguments)
 

@@ -208,7 +208,7 @@ def _fork_the_first_renderer() -> None:
     """
     popen = subprocess.Popen
 
-    def start_first(command: Sequence[str], **options: Any) -> object:  # noqa: ANN401  those of Popen
+    def start_first(command: Sequence[str], **options: Any) -> object:
         subprocess.Popen = popen  # type: ignore[misc]
         if command[-1] != render_process.__name__:
             return popen(command, **options)

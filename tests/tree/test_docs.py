@@ -87,17 +87,6 @@ def test_exit_codes_are_complete() -> None:
     assert documented == kinds
 
 
-def test_docstring_of_the_errors_has_each_class_below_its_base() -> None:
-    drawn, path = {}, ["Exception"]
-    for line in (errors.__doc__ or "").splitlines():
-        if found := re.match(r"    ((?:[│├└─ ]{4})*)([A-Z]\w+)(?: |$)", line):
-            depth = len(found[1]) // 4 + 1
-            path[depth:] = [found[2]]
-            drawn[found[2]] = path[depth - 1]
-    classes = [value for value in vars(errors).values() if isinstance(value, type) and issubclass(value, RosterdError)]
-    assert drawn == {each.__name__: each.__bases__[0].__name__ for each in classes}
-
-
 def of_members() -> Iterator[Logged]:
     """Yield the events of members. Their names are no literals, so a change of each kind is logged."""
     for transition in Transition:

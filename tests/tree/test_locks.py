@@ -51,7 +51,9 @@ def direct() -> list[tuple[str, Requirement]]:
         ("balancer", "dev"): setup["options"]["install_requires"],
         ("balancer", "webapp", "dev"): extras["node"],
         ("webapp", "dev"): extras["webapp"],
+        ("registrar", "dev"): extras["registrar"],
         ("dev",): extras["dev"],
+        ("apps",): extras["apps"],
         ("bench",): extras["bench"],
         ("mutants",): extras["mutants"],
         ("build",): "\n".join(build),
@@ -108,7 +110,7 @@ def test_every_line_is_a_pin_or_a_hash(lock: str) -> None:
     assert [line for line in LOCKS[lock].splitlines() if not allowed.fullmatch(line)] == []
 
 
-@pytest.mark.parametrize("lock", ["balancer", "webapp"])
+@pytest.mark.parametrize("lock", ["balancer", "webapp", "registrar"])
 def test_deployed_packages_have_the_tested_versions(lock: str) -> None:
     """Their hashes are the same too."""
     tested = pins("dev")

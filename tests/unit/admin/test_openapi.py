@@ -68,7 +68,7 @@ def test_every_field_has_a_description() -> None:
 
 
 @pytest.mark.parametrize("report", [EARLY, at_work()])
-def test_answers_match_their_description(report: Any) -> None:  # noqa: ANN401  a report
+def test_answers_match_their_description(report: Any) -> None:
     """The reports are those of a daemon that has just started and of a working one."""
     strict_adapters()["/v1/status"].validate_python([status_answer(report)])
     strict_adapters()["/v1/members"].validate_python([members_answer(report)])

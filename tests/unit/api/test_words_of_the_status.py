@@ -136,7 +136,7 @@ def test_reachability_has_its_duration() -> None:
 class TestServices:
     """Services and their servers."""
 
-    def one(self, **fields: object) -> Any:  # noqa: ANN401  each test reads other fields
+    def one(self, **fields: object) -> Any:
         """Return the line of a server with these fields."""
         ((line,),) = (
             lines.servers for lines in listed_services(quiet(service("nodes", server("web-1", **fields))), MANY)

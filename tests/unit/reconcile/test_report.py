@@ -43,7 +43,7 @@ RUNS = of_running(RUNNING, 0, None).servers_digest
 BARRED = "address 127.0.0.1 is loopback, which policy.networks does not name"
 
 
-def as_json(answer: object) -> Any:  # noqa: ANN401  JSON can be anything
+def as_json(answer: object) -> Any:
     """Return the answer as a program reads it."""
     return json.loads(json.dumps(answer, allow_nan=False))
 

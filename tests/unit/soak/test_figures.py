@@ -254,7 +254,7 @@ class TestCensus:
         assert found == (lost_parent, lost_supervisor)
 
 
-def status(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  parts of the daemon's JSON
+def status(**changes: Any) -> dict[str, Any]:
     """Return the status of a healthy daemon with these changes."""
     healthy = {
         "ready": True,

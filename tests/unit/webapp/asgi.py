@@ -21,7 +21,7 @@ class Answer:
     body: bytes
 
     @property
-    def json(self) -> Any:  # noqa: ANN401  JSON is any value
+    def json(self) -> Any:
         """The body as JSON."""
         return json.loads(self.body)
 
