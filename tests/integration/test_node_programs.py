@@ -237,6 +237,7 @@ def answer(payload: bytes, environ: dict[str, str], *options: str) -> tuple[int,
     ("payload", "change"),
     [
         (b"drain web1\n", "-set=state=drain"),
+        (b"drain\n", "-set=state=drain"),  # the form of the first release
         (b"maint web1", "-set=state=maint"),
         (b"ready web1\n", "-delete=state"),
         (b"drain web1/shop\n", "-set=state.shop=drain"),
@@ -290,8 +291,7 @@ def test_payload_with_an_unknown_state_is_refused(payload: bytes, tmp_path: Path
 @pytest.mark.parametrize(
     ("payload", "why"),
     [
-        (b"drain\n", "the payload names no node: write STATE NAME; an older rosterd has to be updated"),
-        (b"drain \n", "the payload names no node: write STATE NAME; an older rosterd has to be updated"),
+        (b"drain \n", "the payload names no node: write STATE NAME"),
         (b"drain web2\n", "the payload names another node"),
         (b"drain web1\n\n", "the payload names another node"),
         (b"drain web1 web2\n", "the payload names another node"),

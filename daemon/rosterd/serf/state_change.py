@@ -8,6 +8,7 @@ gossip then spreads the change like any other. Rules:
 - The member table decides. A node whose tag shows there is done, with or without an answer: an answer may be lost, or
   forged by another member. An answer that refuses ends the wait for its node, and so does the node's end.
 - A query is gossip and may miss a node: a node that has not acknowledged it gets it again, which does no harm.
+- The handler of the first release takes the state alone. A node that refuses the name gets that form next.
 - The new tag is gossip too and may miss the local agent: it compares its table with that of a node whose tag is late.
 - An agent that hangs is not mistaken for nodes that do not answer: each read of the table has a deadline of its own.
 - Losing the agent in the middle changes nothing about what its table has shown.
@@ -40,8 +41,8 @@ OK: Final = b"ok"
 
 OUTDATED: Final = "; its handler is older than this command: install the new state_handler.py there"
 
-_OTHER_NODE: Final = "the payload names another node"
-"""The answer to `NODE/SERVICE` of a handler that knows no services."""
+_STATE_ONLY: Final = "the payload is none of"
+"""How the handler of the first release refuses a payload that has more than the state."""
 
 AGAIN_S: Final = 1.5
 """Interval at which a query is repeated: it reaches a node within 0.2 s, or not at all."""
@@ -100,6 +101,7 @@ class _Asked:
     endpoint: Endpoint | None = None
     received: bool = False
     answered: bool = False
+    state_only: bool = False
     outcome: NodeResult | None = None
 
 
@@ -167,7 +169,7 @@ class StateChange:
             case QueryAnswer(sender, payload):
                 for asked in self._of(sender):
                     self._note_received(asked, now)
-                    self._take_answer(asked, payload)
+                    self._take_answer(asked, payload, now)
             case Members():
                 self._take_members(message, now)
             case Accepted(Command.QUERY) | QueryEnded():
@@ -200,18 +202,23 @@ class StateChange:
 
     def _query(self, asked: _Asked, now: float) -> Request:
         asked.due = now + AGAIN_S
-        payload = f"{self._state.value} {'/'.join((asked.node.name, *asked.node.services))}".encode()
+        target = "" if asked.state_only else f" {'/'.join((asked.node.name, *asked.node.services))}"
+        payload = f"{self._state.value}{target}".encode()
         return rpc.query(QUERY, payload, within=self._deadline - now, nodes=[asked.node.name])
 
     def _note_received(self, asked: _Asked, now: float) -> None:
         if not asked.received:
             asked.received, asked.due = True, now + LATE_S
 
-    def _take_answer(self, asked: _Asked, payload: bytes) -> None:
-        asked.answered = True
-        if payload.strip() != OK:
-            words = printable(payload.strip().removeprefix(b"error: ")[: 4 * SHOWN_LENGTH])
-            is_older = words.startswith("the payload is none of") or (asked.node.services and words == _OTHER_NODE)
+    def _take_answer(self, asked: _Asked, payload: bytes, now: float) -> None:
+        words = printable(payload.strip().removeprefix(b"error: ")[: 4 * SHOWN_LENGTH])
+        is_older = words.startswith(_STATE_ONLY)
+        if payload.strip() == OK:
+            asked.answered = True
+        elif is_older and not asked.node.services:
+            if not asked.state_only:  # else this answers a repetition of the first form
+                asked.state_only, asked.received, asked.due = True, False, now
+        else:
             remedy = OUTDATED if is_older else ""
             asked.outcome = NotShown(asked.node, f"{asked.node} refused: {words or 'an empty answer'}{remedy}")
 

@@ -117,7 +117,6 @@ def test_node_that_has_the_state_already_gets_no_query() -> None:
     [
         (b"error: serf tags: too long\n", "serf tags: too long"),
         (b"no", "no"),
-        (b"error: the payload is none of ready", f"the payload is none of ready{OUTDATED}"),
         (b"", "an empty answer"),
         (b"error: \x1b[31m\n\xff", "\\u001b[31m\\u000a\\xff"),
         (b"x" * 1000, "x" * 320),
@@ -130,6 +129,27 @@ def test_refusal_ends_the_wait_for_its_node(payload: bytes, words: str) -> None:
     change.take(QueryAnswer(b"web1-a1", payload), STARTED_AT + 0.3)
     assert change.is_over(STARTED_AT + 0.3)
     assert why(change) == f"web1 (web1-a1) refused: {words}"
+
+
+FIRST_RELEASE_REFUSES = QueryAnswer(b"web1-a1", b"error: the payload is none of ready, drain, maint")
+
+
+def test_handler_of_the_first_release_gets_the_state_alone() -> None:
+    change = changing(WEB1)
+    change.requests(STARTED_AT)
+    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
+    assert change.requests(STARTED_AT) == [rpc.query("rosterd-state", b"drain", nodes=[WEB1.name], within=5.0)]
+    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
+    assert change.requests(STARTED_AT) == []
+    change.take(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
+    assert isinstance(change.outcomes()[0], Shown)
+
+
+def test_handler_of_the_first_release_is_not_drained_as_a_whole_for_one_service() -> None:
+    change = changing(Node("web1-a1", "web1", "alive", "ready", services=("shop",)))
+    change.requests(STARTED_AT)
+    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
+    assert why(change).endswith(OUTDATED)
 
 
 def test_refusal_after_the_new_state_was_seen_is_ignored() -> None:
