@@ -14,9 +14,9 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import ip_interface
 from itertools import pairwise
@@ -62,15 +62,18 @@ class Router:
         """The log of keepalived."""
         return (self.root / "keepalived.log").read_text(encoding="utf-8")
 
+    @property
+    def own_address(self) -> str:
+        """The first address of this machine in the shared network."""
+        return re.findall(r" inet ([\d.]+)/", self._addresses())[0]
+
     def has(self, address: str) -> bool:
         """Return True if this machine has the address."""
-        listed = subprocess.run(
-            ["ip", "-n", self.island.name, "-oneline", "address", "show", SHARED],
-            capture_output=True,
-            text=True,
-            check=True,
-        )
-        return f" {address}/" in listed.stdout
+        return f" {address}/" in self._addresses()
+
+    def _addresses(self) -> str:
+        command = ["ip", "-n", self.island.name, "-oneline", "address", "show", SHARED]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
     def write(self, shared: SharedAddress, settings_file: Path, check: str) -> None:
         """Write the configuration of `rosterd init --vip`, with another program for its checks."""
@@ -79,6 +82,14 @@ class Router:
         packaged = (HAPROXY_HOME / "standalone" / "keepalived.conf").read_text(encoding="utf-8")
         text = configuration(shared, load_settings(settings_file), packaged, "")
         text = text.replace(f"/usr/share/rosterd/{CHECK}", check).replace(f"/{HANDOVER}", str(self.root / HANDOVER))
+        (self.root / CONFIGURATION).write_text(text, encoding="utf-8")
+
+    def edit(self, edits: Mapping[str, str]) -> None:
+        """Replace texts in the configuration."""
+        text = (self.root / CONFIGURATION).read_text(encoding="utf-8")
+        for old, new in edits.items():
+            assert old in text
+            text = text.replace(old, new)
         (self.root / CONFIGURATION).write_text(text, encoding="utf-8")
 
     def start(self) -> None:
@@ -151,6 +162,7 @@ class Pair:
         gap = max(after - before for before, after in pairwise(answered))
         failed = failures(sent.samples, 0.0, float("inf"))
         sys.stdout.write(f"{fault}: {len(sent.samples)} requests, failed: {failed}, longest gap {gap * 1000:.0f} ms\n")
+        sys.stdout.write(f"slowest request: {max(one.done - one.sent for one in sent.samples) * 1000:.0f} ms\n")
 
 
 def half_of(pair: Pair, directory: Path, check: Path, stack: ExitStack) -> Half:
@@ -258,10 +270,39 @@ def test_handover_fails_no_request_and_without_another_balancer_changes_nothing(
         assert before not in pair.holders()
     assert failures(sent.samples, 0.0, float("inf")) == ()
     after = pair.holder()
-    with pair.clients("handover without another balancer"):
+    with pair.clients("handover without another balancer") as sent:
         assert f"no other balancer takes {pair.address}" in hand_over(after, after.balancer.daemon.settings_file).stderr
+    assert failures(sent.samples, 0.0, float("inf")) == ()
     assert pair.holders() == [after]
     (before.root / HANDOVER).unlink()
+
+
+@pytest.mark.parametrize("is_unicast", [False, True], ids=["multicast", "unicast"])
+def test_handover_of_two_addresses_fails_no_request(pair: Pair, *, is_unicast: bool) -> None:
+    """The clients use the second address, which an operator has added to the file."""
+    second = replace(pair, address=pair.network.new_address())
+    originals = [(half.root / CONFIGURATION).read_bytes() for half in pair.halves]
+    for half in pair.halves:
+        half.close()
+    try:
+        for half, peer in zip(pair.halves, reversed(pair.halves), strict=True):
+            half.edit({"        $ADDRESS\n": f"        $ADDRESS\n        {second.address}/24 dev {SHARED}\n"})
+            if is_unicast:
+                half.edit({"    priority 250\n": f"    priority 250\n    unicast_peer {{\n{peer.own_address}\n}}\n"})
+            half.start()
+        before = second.holder()
+        with second.clients(f"handover of two addresses, unicast {is_unicast}") as sent:
+            done = hand_over(before, before.balancer.daemon.settings_file)
+            assert done.returncode == 0, done.stderr
+            assert pair.holders() == second.holders() == [half for half in pair.halves if half is not before]
+        assert failures(sent.samples, 0.0, float("inf")) == ()
+    finally:
+        for half, original in zip(pair.halves, originals, strict=True):
+            half.close()
+            (half.root / HANDOVER).unlink(missing_ok=True)
+            (half.root / CONFIGURATION).write_bytes(original)
+        for half in pair.halves:
+            half.start()
 
 
 def test_ipv6_address_is_handed_over(tmp_path: Path) -> None:

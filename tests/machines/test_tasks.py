@@ -23,6 +23,7 @@ from tools.markdown import Page
 
 PAGE = Page(TREE / "docs" / "tasks.md")
 INSTALLATION = Page(TREE / "docs" / "install.md")
+AVAILABILITY = Page(TREE / "docs" / "high-availability.md")
 SETTINGS = "etc/rosterd/rosterd.toml"
 TEMPLATE = "etc/rosterd/haproxy.cfg.j2"
 
@@ -154,7 +155,7 @@ def second(served: Served) -> Machine:
 @pytest.fixture(scope="module")
 def shared(served: Served, second: Machine) -> Shared:
     """The address that both balancers share, set up with the commands of the page."""
-    install, share, *_ = shown("one-address-for-all-balancers").splitlines()
+    install, share = shown("one-address-for-all-balancers", page=AVAILABILITY).splitlines()
     made = Shared(f"{SUBNET}.200", frozenset({served.balancer, second}))
     for balancer in made.balancers:
         balancer.apt(install.removeprefix("apt "))
@@ -172,7 +173,7 @@ def test_second_balancer_serves_the_same(served: Served, second: Machine) -> Non
 def test_no_request_fails_when_a_balancer_restarts_after_a_handover(served: Served, shared: Shared) -> None:
     (first,) = shared.holders()
     (other,) = shared.balancers - {first}
-    hand_over = shown("one-address-for-all-balancers").splitlines()[2]
+    hand_over = shown("hand-the-address-over", page=AVAILABILITY).splitlines()[0]
     with traffic(served.cluster, shared):
         first.succeed(hand_over)
         shared.until_at(other)

@@ -5,8 +5,8 @@ An address that moves resets every connection that is open. So the connections e
 1. HAProxy answers each request with `Connection: close`. Idle connections end by `timeout http-keep-alive`.
 2. nftables drops the first packet of each new connection, and the last requests end. Clients send that packet again
    after a second.
-3. keepalived lowers its priority, because of a file that it watches.
-4. An advertisement with priority 0 has another balancer take the address at once. Without one, this balancer keeps it.
+3. keepalived lowers its priority, because of a file that it tracks. Another balancer then ignores its advertisements,
+   and takes the address when it has had no valid one for three intervals. Without another one, the address stays.
 
 A command that is stopped before that leaves the address where it was.
 
@@ -18,26 +18,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import shutil
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
 
 import typer
 
-from rosterd.cli.shared_address import CONFIGURATION, ROOT
+from rosterd.cli.shared_address import CONFIGURATION, ROOT, VirtualRouter, virtual_router
 from rosterd.errors import ProxyUnreachable, SetupRefused
 from rosterd.model import Address
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import load
 from rosterd.system.interfaces import read_addresses
 from rosterd.system.tcp_connections import new_connections_held, open_connections
-from rosterd.system.vrrp import VirtualRouter, advertise
 
 HANDOVER: Final = "run/rosterd-handover"
 """The file that keepalived watches. It is gone after a boot."""
@@ -46,22 +43,14 @@ CLOSING: Final = "experimental-mode on; set var proc.handover int({})"
 """Has HAProxy close each connection after its answer (haproxy.cfg.j2). A reload resets it."""
 
 HAPROXY_WITHIN_S: Final = 2.0
-SEEN_WITHIN_S: Final = 0.1
-"""How long keepalived may take to read the file."""
-
 LAST_REQUESTS_S: Final = 2.0
 
-PRIORITY: Final = 50
-"""What keepalived.conf leaves to a balancer in a handover."""
-
-TAKEN_WITHIN_S: Final = 0.25
-"""How long another balancer needs to take the address. One that is in a handover itself would take it after 0.4 s, and
-lose it again: an advertisement with `PRIORITY` prevents that."""
-
-TAKEN_LATE_WITHIN_S: Final = 1.0
+EARLIEST_MOVE: Final = 2
+LATEST_MOVE: Final = 4
+"""The address moves this many advertisement intervals after the priority was lowered (RFC 5798, section 6.1)."""
 
 MOVED_WITHIN_S: Final = 10.0
-POLL_S: Final = 0.005
+POLL_S: Final = 0.02
 
 
 def hand_over(settings_file: Path | None, root: Path = ROOT) -> int:
@@ -73,17 +62,15 @@ def hand_over(settings_file: Path | None, root: Path = ROOT) -> int:
     proxy = load(settings_file).proxy
     if os.geteuid() != 0:
         raise SetupRefused("this changes what keepalived does: run it as root")
-    shared = _configured(root / CONFIGURATION)
+    shared = virtual_router(_configuration(root))
     _end_in_order()
-    if shared.address not in read_addresses():
+    if not _has_any(shared):
         _lower_priority(root)
     else:
         with _connections_closing(proxy.runtime_socket), undone_if_stopped(root):
             time.sleep(proxy.keep_alive_timeout_s)
             _move(shared, root)
-    typer.echo(
-        f"this machine does not have {shared.address}, and does not take it until `rosterd handover --end` or a boot"
-    )
+    typer.echo(f"this machine does not have {shared}, and does not take it until `rosterd handover --end` or a boot")
     return 0
 
 
@@ -93,14 +80,11 @@ def end_handover(root: Path = ROOT) -> int:
     return 0
 
 
-def _configured(path: Path) -> VirtualRouter:
+def _configuration(root: Path) -> str:
     try:
-        values = dict(re.findall(r"(?m)^\$(\w+)=(.+)$", path.read_text(encoding="utf-8")))
-        return VirtualRouter(ip_interface(values["ADDRESS"]).ip, values["INTERFACE"], int(values["ROUTER_ID"]))
-    except (OSError, KeyError, ValueError):
-        raise SetupRefused(
-            "this machine shares no address with other balancers: `rosterd init --vip` sets one up"
-        ) from None
+        return (root / CONFIGURATION).read_text(encoding="utf-8", errors="replace")
+    except FileNotFoundError:
+        return ""
 
 
 @contextmanager
@@ -125,7 +109,6 @@ def _end_in_order() -> None:
 
 def _lower_priority(root: Path) -> None:
     (root / HANDOVER).write_text("1\n", encoding="ascii")
-    time.sleep(SEEN_WITHIN_S)
 
 
 @contextmanager
@@ -142,47 +125,59 @@ def undone_if_stopped(root: Path) -> Iterator[None]:
 
 
 def _move(shared: VirtualRouter, root: Path) -> None:
-    """Have the last requests end, and another balancer take the address."""
-    with _connections_held(shared.address):
-        cut = _wait_for_last_requests(shared.address)
+    """Let the last requests end, and have another balancer take the addresses."""
+    connections = _Connections(shared.addresses)
+
+    def has_moved() -> bool:
+        if not _has_any(shared):
+            return True
+        connections.are_closed()
+        return False
+
+    held_s = LATEST_MOVE * shared.interval_s
+    with _connections_held(shared.addresses, LAST_REQUESTS_S + held_s):
+        # Requests also have the time until the earliest move, which shortens the wait of new connections.
+        _wait(connections.are_closed, LAST_REQUESTS_S - EARLIEST_MOVE * shared.interval_s)
         _lower_priority(root)
-        advertise(shared, priority=0)
-        if not _has_moved(shared.address, TAKEN_WITHIN_S):
-            advertise(shared, PRIORITY)
-            _has_moved(shared.address, TAKEN_LATE_WITHIN_S)
-    if not _has_moved(shared.address, MOVED_WITHIN_S):
-        raise SetupRefused(f"no other balancer takes {shared.address}, and this one keeps it")
-    if cut:
-        typer.echo(f"connections that were still open, and are reset: {cut}")
+        _wait(has_moved, held_s)
+    if not _wait(has_moved, MOVED_WITHIN_S):
+        raise SetupRefused(
+            f"no other balancer takes {shared}, and this one keeps it: check that keepalived runs on another one, that "
+            "it is not in a handover itself, and that its configuration has no `nopreempt` or `preempt_delay`"
+        )
+    if connections.open:
+        typer.echo(f"connections that were still open, and are reset: {connections.open}")
 
 
-def _has_moved(address: Address, within_s: float) -> bool:
+class _Connections:
+    """Counts the open connections of the shared addresses."""
+
+    def __init__(self, addresses: Sequence[Address]) -> None:
+        self._addresses = addresses
+        self.open = 1
+
+    def are_closed(self) -> bool:
+        """Count again. The kernel's list can miss a connection that changes its state, so two counts must be 0."""
+        before, self.open = self.open, sum(map(open_connections, self._addresses))
+        return not (before or self.open)
+
+
+def _has_any(shared: VirtualRouter) -> bool:
+    present = read_addresses()
+    return any(address in present for address in shared.addresses)
+
+
+def _wait(condition: Callable[[], bool], within_s: float) -> bool:
     give_up_at = time.monotonic() + within_s
-    while address in read_addresses():
+    while not condition():
         if time.monotonic() > give_up_at:
             return False
         time.sleep(POLL_S)
     return True
 
 
-def _connections_held(address: Address) -> AbstractContextManager[None]:
+def _connections_held(addresses: Sequence[Address], longest_s: float) -> AbstractContextManager[None]:
     if nft := shutil.which("nft"):
-        return new_connections_held(address, nft)
+        return new_connections_held(addresses, longest_s, nft)
     typer.echo("requests that are in progress fail: `apt install nftables` prevents it", err=True)
     return contextlib.nullcontext()
-
-
-def _wait_for_last_requests(address: Address) -> int:
-    """Return how many connections are still open after `LAST_REQUESTS_S`.
-
-    The kernel lists them piece by piece, so that one look can miss a connection that changes its state meanwhile: only
-    two looks in a row without any count.
-    """
-    give_up_at = time.monotonic() + LAST_REQUESTS_S
-    before = open_connections(address)
-    while True:
-        time.sleep(POLL_S)
-        left = open_connections(address)
-        if not (left or before) or time.monotonic() > give_up_at:
-            return left
-        before = left

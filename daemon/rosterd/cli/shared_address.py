@@ -17,6 +17,7 @@ from typing import Final
 import psutil
 
 from rosterd.errors import SetupRefused
+from rosterd.model import Address
 from rosterd.settings import Settings, bind_endpoints, split_host_port
 
 ROOT: Final = Path("/")
@@ -32,6 +33,52 @@ class SharedAddress:
 
     address: IPv4Interface | IPv6Interface
     interface: str
+
+
+@dataclass(frozen=True, slots=True)
+class VirtualRouter:
+    """The addresses that a handover moves, and the interval of keepalived's advertisements."""
+
+    addresses: tuple[Address, ...]
+    interval_s: float
+
+    def __str__(self) -> str:
+        return " and ".join(map(str, self.addresses))
+
+
+def virtual_router(text: str) -> VirtualRouter:
+    """Read the instances that track the handover file from keepalived's configuration.
+
+    Raises:
+        SetupRefused: there is none, or a lower priority would not move its addresses.
+    """
+    text = re.sub(r"(?m)(^|[ \t])[#!].*$", "", text)
+    values = dict(re.findall(r"(?m)^\s*\$(\w+)=(.*)$", text))
+    text = re.sub(r"\$\{(\w+)\}|\$(\w+)", lambda found: values.get(found[1] or found[2], found[0]), text)
+    instances = re.split(r"\bvrrp_instance\b", text)[1:]
+    if not instances:
+        raise SetupRefused("this machine shares no address with other balancers: `rosterd init --vip` sets one up")
+    tracking = "".join(one for one in instances if re.search(r"\btrack_file\s*\{[^}]*\bhandover\b", one))
+    if not tracking:
+        raise SetupRefused(
+            f"no vrrp_instance of /{CONFIGURATION} tracks the file `handover`: copy both `track_file` blocks from "
+            f"/{PACKAGED}, and run `systemctl reload keepalived`"
+        )
+    if found := re.search(r"\b(nopreempt|preempt_delay)\b", tracking):
+        raise SetupRefused(
+            f"with `{found[1]}` in /{CONFIGURATION}, no balancer takes over from one with a lower priority: remove the "
+            "line on all balancers, and run `systemctl reload keepalived`. With equal priorities, a balancer that "
+            "returns does not take the address back"
+        )
+    blocks = re.findall(r"\bvirtual_ipaddress(?:_excluded)?\s*\{([^}]*)\}", tracking)
+    try:
+        addresses = [ip_interface(word).ip for word in re.findall(r"(?m)^\s*(\S+)", "\n".join(blocks))]
+        interval_s = max(map(float, re.findall(r"\badvert_int\s+(\S+)", tracking)), default=1.0)
+    except ValueError as error:
+        raise SetupRefused(f"/{CONFIGURATION}: {error}; write addresses and `advert_int` out in this file") from None
+    if not addresses:
+        raise SetupRefused(f"/{CONFIGURATION} has no `virtual_ipaddress`: copy the block from /{PACKAGED}")
+    return VirtualRouter(tuple(dict.fromkeys(addresses)), interval_s)
 
 
 def shared_address(text: str, interface: str | None) -> SharedAddress:

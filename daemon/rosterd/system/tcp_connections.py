@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
+import math
 import struct
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from rosterd.model import Address
 
-HELD_S: Final = 5
-"""New connections are let through after this time, also if this program is killed."""
-
-TABLE: Final = "rosterd-handover"
+TABLE: Final = "inet rosterd-handover"
 HOLD: Final = """
-table {family} rosterd-handover
-delete table {family} rosterd-handover
-table {family} rosterd-handover {{
-    set held {{
-        type {type}; flags timeout
+table {table} {{
+    set held{version} {{
+        type ipv{version}_addr; flags timeout
         elements = {{ {address} timeout {seconds}s }}
     }}
     chain new_connections {{
         type filter hook prerouting priority raw; policy accept
-        {family} daddr @held tcp flags & (syn | ack) == syn drop
+        {family} daddr @held{version} tcp flags & (syn | ack) == syn drop
     }}
 }}
 """
@@ -34,15 +30,20 @@ UNFINISHED: Final = frozenset({"01", "03", "04", "08", "09", "0B"})
 
 
 @contextmanager
-def new_connections_held(address: Address, nft: str) -> Iterator[None]:
-    """Drop the first packet of each new connection; the client sends it again after a second. `nft` is the program."""
-    family, kind = ("ip", "ipv4_addr") if address.version == 4 else ("ip6", "ipv6_addr")
-    rules = HOLD.format(family=family, type=kind, address=address, seconds=HELD_S)
+def new_connections_held(addresses: Iterable[Address], longest_s: float, nft: str) -> Iterator[None]:
+    """Drop the first packet of each new connection; the client sends it again after a second. `nft` is the program.
+
+    The kernel ends this soon after `longest_s`, also if this program is killed.
+    """
+    rules, seconds = f"table {TABLE}\ndelete table {TABLE}\n", math.ceil(longest_s) + 1
+    for address in addresses:
+        family = "ip" if address.version == 4 else "ip6"
+        rules += HOLD.format(table=TABLE, family=family, version=address.version, address=address, seconds=seconds)
     subprocess.run([nft, "-f", "-"], input=rules, text=True, check=False)  # noqa: S603  rules of this module
     try:
         yield
     finally:
-        subprocess.run([nft, "delete", "table", family, TABLE], check=False)  # noqa: S603
+        subprocess.run([nft, "delete", "table", *TABLE.split()], check=False)  # noqa: S603
 
 
 def open_connections(address: Address) -> int:

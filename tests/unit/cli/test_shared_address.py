@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.shared_address import SharedAddress, configuration, shared_address
+from rosterd.cli.shared_address import SharedAddress, configuration, shared_address, virtual_router
 from rosterd.errors import SetupRefused
 from rosterd.settings import Settings
 
@@ -78,3 +78,29 @@ def test_health_checks_that_cannot_reach_their_program_are_refused(settings: dic
 def test_address_that_cannot_be_shared_is_refused(text: str, interface: str | None, problem: str) -> None:
     with pytest.raises(SetupRefused, match=problem):
         shared_address(text, interface)
+
+
+def test_handover_reads_addresses_and_interval_that_the_operator_has_edited() -> None:
+    text = configuration(SHARED, Settings(), PACKAGED, "").replace("advert_int 0.5", "advert_int 1  # nopreempt")
+    text = text.replace("    $ADDRESS\n", "    $ADDRESS\n  10.0.0.201 dev eth1\n ! 10.0.0.9\n")
+    text = text.replace("    track_script {", "virtual_ipaddress_excluded {\n fd00::1/64\n}\ntrack_script {")
+    text += "vrrp_instance other {\n nopreempt\n virtual_ipaddress {\n 10.9.9.9\n }\n}\n"
+    router = virtual_router(text)
+    assert (str(router), router.interval_s) == ("10.0.0.200 and 10.0.0.201 and fd00::1", 1.0)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "remedy"),
+    [
+        (PACKAGED, "", "rosterd init --vip"),
+        ("priority 250", "priority 250\nnopreempt", "with `nopreempt`"),
+        ("priority 250", "priority 250\npreempt_delay 30", "with `preempt_delay`"),
+        ("        handover\n", "", "copy both `track_file` blocks"),
+        ("        $ADDRESS\n", "include more.conf\n", "write addresses"),
+        ("        $ADDRESS\n", "", "no `virtual_ipaddress`"),
+    ],
+    ids=range(6),
+)
+def test_configuration_that_cannot_hand_over_is_refused_with_a_remedy(old: str, new: str, remedy: str) -> None:
+    with pytest.raises(SetupRefused, match=remedy):
+        virtual_router(PACKAGED.replace(old, new))
