@@ -36,8 +36,8 @@ def keyring_of(agent: SerfAgent) -> Keyring:
 
 
 @pytest.fixture
-def agents(tmp_path: Path) -> Iterator[list[SerfAgent]]:
-    """Three members, each with its keys in a file."""
+def agents(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[SerfAgent]]:
+    """Three members, each with its keys in a file; the parameter has their settings."""
     made: list[SerfAgent] = []
     with ExitStack() as stack:
         for number in range(3):
@@ -49,7 +49,7 @@ def agents(tmp_path: Path) -> Iterator[list[SerfAgent]]:
                 directory,
                 tags={"node": f"web{number}"},
                 join=tuple(one.gossip for one in made[:1]),
-                settings=PATIENT | {"keyring_file": str(directory / "keyring")},
+                settings=getattr(request, "param", PATIENT) | {"keyring_file": str(directory / "keyring")},
             )
             made.append(stack.enter_context(agent))
         until(lambda: all(alive_in(agent) == 3 for agent in made), "three members")
@@ -143,6 +143,21 @@ async def test_member_that_does_not_answer_is_named_and_stays_connected(agents: 
     async with key_rotation(agents[0].rpc_address, None, WITHIN_S) as members:
         await members.rotate(keyring, print)
     assert (await table_of(agents[2])).is_settled
+
+
+@pytest.mark.parametrize("agents", [{"profile": "lan"}], indirect=True)
+def test_member_that_hangs_until_serf_declares_it_failed_stops_the_rotation(agents: list[SerfAgent]) -> None:
+    """Serf then reports success without it."""
+    first, _, hung = agents
+    keyring = f"--keyring={keyring_of(first)}"
+    hung.pause()
+    for options in (["--timeout=60"], ["--dry-run"]):
+        refused = rosterd(first, "rotate", keyring, *options)
+        assert (refused.returncode, "--without web2" in refused.stderr) == (13, True), refused
+    assert keyring_of(first).read() == (OLD,)
+    done = rosterd(first, "rotate", keyring, "--without=web2")
+    assert (done.returncode, "web2 is away and has the old key" in done.stdout) == (0, True), done
+    hung.resume()
 
 
 async def test_member_that_cannot_keep_the_key_is_named(agents: list[SerfAgent]) -> None:

@@ -6,7 +6,7 @@ They reach all members through this machine's agent, and do not need the daemon.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
@@ -29,16 +29,16 @@ def list_keys(settings_file: Path | None, within_s: float, show: Show) -> int:
     return 0 if table.is_settled else 1
 
 
-def rotate(settings_file: Path | None, keyring: Path | None, within_s: float) -> int:
+def rotate(settings_file: Path | None, keyring: Path | None, within_s: float, without: Collection[str]) -> int:
     """Replace the gossip key on all members, and print each step when it is done."""
-    return asyncio.run(_rotate(settings_file, Keyring(keyring or KEYRING), within_s))
+    return asyncio.run(_rotate(settings_file, Keyring(keyring or KEYRING), within_s, without))
 
 
-def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: float) -> int:
+def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: float, without: Collection[str]) -> int:
     """Print what `rotate` would do."""
     ring = Keyring(keyring or KEYRING)
     in_use, saved = ring.read()[0], ring.next_key()
-    table = asyncio.run(_table(settings_file, within_s))
+    table = asyncio.run(_table_before_rotation(settings_file, within_s, without))
     next_key = pending_key(saved, table.keys)
     new = f"the key {digest_of(next_key)} of a rotation that was interrupted" if next_key else "a new key"
     typer.echo(f"{table.members} members would get {new}, and remove the present one, {digest_of(in_use)}")
@@ -47,8 +47,8 @@ def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: fl
     return 0
 
 
-async def _rotate(settings_file: Path | None, keyring: Keyring, within_s: float) -> int:
-    async with _members(settings_file, within_s) as members:
+async def _rotate(settings_file: Path | None, keyring: Keyring, within_s: float, without: Collection[str]) -> int:
+    async with _members(settings_file, within_s, without) as members:
         await members.rotate(keyring, typer.echo)
         _print_away(await members.table(), "has")
     typer.echo("earlier tokens are no longer valid: `rosterd-node token` prints a new one")
@@ -60,9 +60,18 @@ async def _table(settings_file: Path | None, within_s: float) -> KeyTable:
         return await members.table()
 
 
-def _members(settings_file: Path | None, within_s: float) -> AbstractAsyncContextManager[KeyRotation]:
+async def _table_before_rotation(settings_file: Path | None, within_s: float, without: Collection[str]) -> KeyTable:
+    async with _members(settings_file, within_s, without) as members:
+        table = await members.table()
+        await members.require_no_failed_node()
+        return table
+
+
+def _members(
+    settings_file: Path | None, within_s: float, without: Collection[str] = ()
+) -> AbstractAsyncContextManager[KeyRotation]:
     serf = load(settings_file).serf
-    return key_rotation(serf.host_port, serf.plain_auth_key, within_s)
+    return key_rotation(serf.host_port, serf.plain_auth_key, within_s, without)
 
 
 def _print_away(table: KeyTable, verb: str) -> None:

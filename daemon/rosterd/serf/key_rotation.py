@@ -8,14 +8,17 @@ Rules:
 - Each step may be repeated, so a rotation that was interrupted begins again at the first one, with the same new key. A
   rotation is interrupted as long as members have the new key and another one.
 - Only keys that were there at the start are removed.
-- A member that is away keeps the old key, and cannot come back by itself: the caller gets its name.
+- Serf counts only the members that it holds for alive, so a command succeeds once a member that hangs is declared
+  failed. The member table is therefore read after each command, and a failed node stops the rotation.
+- A node that has left, or that the operator excludes, keeps the old key and cannot come back by itself: the caller gets
+  its name.
 - Serf reports how many members answered, and not which: a query that each agent acknowledges finds the others.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -57,8 +60,12 @@ Command = Callable[[str], Awaitable[KeyReport]]
 
 
 @asynccontextmanager
-async def key_rotation(address: tuple[str, int], auth_key: str | None, within_s: float) -> AsyncIterator[KeyRotation]:
+async def key_rotation(
+    address: tuple[str, int], auth_key: str | None, within_s: float, without: Collection[str] = ()
+) -> AsyncIterator[KeyRotation]:
     """Connect to the agent whose RPC is at `address`; its members have `within_s` seconds for each step.
+
+    `without` names failed nodes that a rotation may cut off.
 
     Raises:
         SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the local agent fails, also within the context.
@@ -70,14 +77,14 @@ async def key_rotation(address: tuple[str, int], auth_key: str | None, within_s:
             except AgentUnreachable as error:
                 where = f"{address[0]} port {address[1]}"
                 raise SerfUnreachable(f"{where}: {error}; is the agent up, and is serf.rpc_address right?") from error
-            yield KeyRotation(agent, within_s)
+            yield KeyRotation(agent, within_s, without)
 
 
 class KeyRotation:
     """Commands about keys to all members, by way of one agent."""
 
-    def __init__(self, agent: Agent, within_s: float) -> None:
-        """Take the connection, and how long a step may take."""
+    def __init__(self, agent: Agent, within_s: float, without: Collection[str]) -> None:
+        self._without = without
         self._agent = agent
         self._within_s = within_s
 
@@ -90,6 +97,15 @@ class KeyRotation:
         report = await self._complete(lambda _: self._agent.list_keys(), "")
         return KeyTable(report.keys, report.nodes, away(await self._nodes()))
 
+    async def require_no_failed_node(self) -> None:
+        """Raise KeysError for failed nodes: they may only hang, and could not come back after a rotation."""
+        if names := failed(await self._nodes(), self._without):
+            options = " ".join(f"--without {name}" for name in names)
+            raise KeysError(
+                f"no answer from {', '.join(names)}, which a new key would cut off: repair the agent or its network, "
+                f"or go on with {options}"
+            )
+
     async def rotate(self, keyring: Keyring, progress: Progress) -> None:
         """Replace the key of all members; `progress` gets a line for each step that is done.
 
@@ -98,6 +114,7 @@ class KeyRotation:
         """
         in_use = keyring.read()[0]
         old = (await self.table()).keys
+        await self.require_no_failed_node()
         if in_use not in old:
             raise KeysError(f"the agent here does not use the keys in {keyring}: start it with this `keyring_file`")
         new = pending_key(keyring.next_key(), old)
@@ -114,16 +131,21 @@ class KeyRotation:
 
     async def _replace(self, new: str, old: Iterable[str], keyring: Keyring, progress: Progress) -> None:
         install, use, remove = self._agent.install_key, self._agent.use_key, self._agent.remove_key
-        report = await self._complete(install, new)
+        report = await self._step(install, new)
         progress(f"the new key {digest_of(new)} is accepted by {_members(report)}")
         if new not in keyring.read():
             raise KeysError(f"the agent here does not keep its keys in {keyring}: start it with this `keyring_file`")
         # A member that has joined since then has only the old key.
-        report = await self._complete(use, new, before=install)
+        report = await self._step(use, new, before=install)
         progress(f"it is used by {_members(report)}")
         for key in old:
-            report = await self._complete(remove, key)
+            report = await self._step(remove, key)
             progress(f"the old key {digest_of(key)} is removed from {_members(report)}")
+
+    async def _step(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
+        report = await self._complete(command, key, before)
+        await self.require_no_failed_node()
+        return report
 
     async def _complete(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
         """Repeat a command until every member has carried it out, or the time is over."""
@@ -147,17 +169,17 @@ class KeyRotation:
         names = {node.name: str(node) for node in nodes}
         problems = [f"{names.get(name, escaped(name))}: {escaped(words)}" for name, words in report.messages.items()]
         if silent := report.nodes - report.responses:
-            found = ", ".join(await self._silent(nodes)) or "all answer by now"
+            found = ", ".join(await self._silent(nodes)) or "a response was lost; try again"
             problems.append(f"{silent} of {report.nodes} members did not answer: {found}")
         return problems
 
-    async def _silent(self, nodes: Iterable[Node]) -> list[str]:
-        """Return the alive members that do not acknowledge a query."""
+    async def _silent(self, nodes: Collection[Node]) -> list[str]:
+        """Return the alive members that do not acknowledge a query, and the nodes that have failed."""
         silent = {node.name: str(node) for node in nodes if node.is_alive}
         async for record in self._agent.query(PING, within=PING_WITHIN_S):
             if isinstance(record, QueryAck):
                 silent.pop(record.sender, None)
-        return list(silent.values())
+        return [*silent.values(), *failed(nodes, self._without)]
 
     async def _nodes(self) -> tuple[Node, ...]:
         return nodes_of(map(record_of, await self._agent.members()))
@@ -176,6 +198,12 @@ def away(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return the names, as people know them, of nodes that have no alive member: each start makes a new member."""
     alive = {node.node for node in nodes if node.is_alive}
     return tuple(dict.fromkeys(node.node for node in nodes if node.node not in alive))
+
+
+def failed(nodes: Collection[Node], without: Collection[str]) -> tuple[str, ...]:
+    """Return the nodes that are away and have not left, except those in `without`."""
+    silent = {node.node for node in nodes if node.status == "failed" and not {node.node, node.name} & {*without}}
+    return tuple(name for name in away(nodes) if name in silent)
 
 
 def _members(report: KeyReport) -> str:

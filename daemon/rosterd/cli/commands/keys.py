@@ -27,6 +27,12 @@ def rotate(
         ),
     ] = None,
     timeout: NodeTimeout = 5.0,
+    without: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--without", metavar="NODE", help="Go on although this node has failed; it has to join again. Repeatable"
+        ),
+    ] = None,
     *,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print what would change")] = False,
 ) -> int:
@@ -34,4 +40,4 @@ def rotate(
     from rosterd.cli import gossip_keys
 
     change = gossip_keys.show_rotation if dry_run else gossip_keys.rotate
-    return change(settings, keyring, timeout)
+    return change(settings, keyring, timeout, without or ())
