@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import pwd
+import sys
 
 from rosterd.cli.node_use import AgentAccess
 from rosterd.errors import SerfError
@@ -13,9 +13,11 @@ from rosterd.serf.rpc_call import send_event
 
 
 async def announce_act(agent: AgentAccess, act: str, reason: str) -> None:
-    """Send the event. The act is done in any case: an agent that does not answer now is no error."""
-    with contextlib.suppress(SerfError):
+    """Send the event. The act is done in any case, so a failure is only a warning."""
+    try:
         await send_event(agent.address, agent.auth_key, EVENT, lambda node: payload_of(Act(act, _user(), node, reason)))
+    except SerfError as error:
+        sys.stderr.write(f"warning: this command is missing from the audit log: {error}\n")
 
 
 def _user() -> str:

@@ -15,9 +15,12 @@ from rosterd.escaping import escaped
 EVENT: Final = "rosterd-act"
 
 MAX_LENGTH: Final = 128
-"""Maximum length of each text in characters; Serf's events have room for 512 bytes."""
+"""Maximum length of each text in characters."""
 
-MAX_PAYLOAD: Final = 480
+MAX_PAYLOAD: Final = 463
+"""Serf limits an event to 512 bytes after encoding. Its fields and the name take 41, and its clock up to 8 more."""
+
+MAX_RECEIVED: Final = 512
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,7 @@ def payload_of(act: Act) -> bytes:
 def act_in(payload: bytes) -> Act | None:
     """Return the act that a payload has, in printable text; None if it has none."""
     try:
-        found = json.loads(payload[: MAX_PAYLOAD + 1])
+        found = json.loads(payload[:MAX_RECEIVED])
     except (ValueError, RecursionError):
         return None
     if not isinstance(found, dict):
