@@ -175,7 +175,7 @@ def _points(old: Entry, new: Entry | None, services: Iterable[Service]) -> float
     was, is_now = _places(old, services), _places(new, services)
     if was - is_now:
         return 1.0
-    return CHANGE_POINTS if was == is_now and _traffic(old) != _traffic(new) else 0.0
+    return CHANGE_POINTS if was == is_now and _traffic(old, services) != _traffic(new, services) else 0.0
 
 
 def _places(entry: Entry, services: Iterable[Service]) -> frozenset[tuple[str, Address, int]]:
@@ -191,10 +191,12 @@ def _places(entry: Entry, services: Iterable[Service]) -> frozenset[tuple[str, A
     )
 
 
-def _traffic(entry: Entry) -> object:
+def _traffic(entry: Entry, services: Iterable[Service]) -> object:
     """Return the tags that decide how much traffic a member gets."""
     member = entry.subject
-    return (member.weight, member.state, member.service_tags) if isinstance(member, Member) else None
+    if not isinstance(member, Member):
+        return None
+    return member.weight, member.state, [member.service_tags.get(service.name) for service in services]
 
 
 def _name(entry: Entry) -> Key:

@@ -18,7 +18,7 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from rosterd.escaping import shown_name
-from rosterd.members.validation import TaggedService, parse_member, parse_status
+from rosterd.members.validation import NO_RULES, TaggedService, TagRules, parse_member, parse_status
 from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
 from rosterd.model.layered import changed_keys, with_changes
 
@@ -41,13 +41,13 @@ _DEPARTURE = {
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """All known members by printable name. `services` are those whose tags they were validated for.
+    """All known members by printable name. `rules` are those that they were validated with.
 
     The newest reply does not list those that are `unlisted`.
     """
 
     entries: Mapping[str, Entry]
-    services: tuple[TaggedService, ...] = field(default=(), compare=False, repr=False)
+    rules: TagRules = field(default=NO_RULES, compare=False, repr=False)
     unlisted: frozenset[str] = field(default=frozenset(), compare=False)
 
     def count(self, status: Status) -> int:
@@ -78,20 +78,21 @@ def advance(
     now: float,
     *,
     served: Container[str],
-    services: tuple[TaggedService, ...] = (),
+    services: Iterable[TaggedService] = (),
 ) -> tuple[Table, tuple[Change, ...]]:
     """Return the table after one reply of the agent, and the changes from the old table, ordered by name.
 
     `served` are the names of all servers that are configured now: the table keeps their members even if the reply does
-    not list them. `services` are those whose template uses tags; other ones than before have all members parsed again.
+    not list them. All members are parsed again if the `TagRules` of the `services` have changed.
     """
-    is_same_validation = table.services == services
+    rules = TagRules.of(services)
+    is_same_validation = table.rules == rules
     entries: dict[str, Entry] = {}
     changes: list[Change] = []
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        following = _following(name, old, record, now, services, is_same_validation=is_same_validation)
+        following = _following(name, old, record, now, rules, is_same_validation=is_same_validation)
         if following is not None:
             entries[name] = following
             changes.extend(_changes(old, following) if following is not old else ())
@@ -108,7 +109,7 @@ def advance(
         if old.status is not Status.UNSEEN:
             changes.append(_departure(old))
     changes.sort(key=lambda change: change.name)
-    return Table(entries, services, frozenset(unlisted)), tuple(changes)
+    return Table(entries, rules, frozenset(unlisted)), tuple(changes)
 
 
 def advance_some(
@@ -126,7 +127,7 @@ def advance_some(
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        entry = _following(name, old, record, now, table.services, is_same_validation=True)
+        entry = _following(name, old, record, now, table.rules, is_same_validation=True)
         if entry is None or name in table.unlisted:
             return None
         if entry is not old:
@@ -141,7 +142,7 @@ def _following(
     old: Entry | None,
     record: MemberRecord,
     now: float,
-    services: tuple[TaggedService, ...],
+    rules: TagRules,
     *,
     is_same_validation: bool,
 ) -> Entry | None:
@@ -154,7 +155,7 @@ def _following(
         return None
     since = old.since if old is not None and _clock_continues(old.status, status) else now
     known = old.subject if old is not None and is_same_validation and _says_the_same(old.record, record) else None
-    return _entry(Entry(name, status, since, record, known or parse_member(record, services)), old, now)
+    return _entry(Entry(name, status, since, record, known or parse_member(record, rules)), old, now)
 
 
 def _says_the_same(old: MemberRecord | None, new: MemberRecord) -> bool:

@@ -4,15 +4,17 @@ Every program that reaches the gossip port chooses names, tags, addresses and po
 field of a `MemberRecord` before `parse_member` has validated it. Rules:
 
 - An allow list of characters: each of them has no special meaning to HAProxy, a shell or a terminal.
-- Each field is matched as a whole (`fullmatch`), in ASCII, with a maximum length. Nothing is repaired: a member parses
-  or is quarantined.
+- Each field is matched as a whole (`fullmatch`), in ASCII, with a maximum length. Whitespace around a tag's name or
+  value and the case of a state are ignored; nothing else is repaired: a member parses or is quarantined.
+- A tag such as `port.metrics=9100/tcp` may belong to another program. It counts only if `metrics` is a service.
 - Text that is only shown is escaped by `escaping.py`.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from typing import Protocol
 
@@ -47,7 +49,7 @@ def parse_status(raw: bytes) -> Status | None:
 
 
 class TaggedService(Protocol):
-    """A service whose template uses tags; `ServiceSettings` has these attributes."""
+    """What validation needs of `ServiceSettings`."""
 
     @property
     def name(self) -> str:
@@ -61,35 +63,55 @@ class TaggedService(Protocol):
         """Return whether a member with these tags serves in the service."""
 
 
-def parse_member(record: MemberRecord, services: Iterable[TaggedService] = ()) -> Member | Quarantined:
-    """Return the member of a record, or a `Quarantined` with the field that does not parse and the reason.
+@dataclass(frozen=True, slots=True)
+class TagRules:
+    """The part of the settings that validation depends on: all service names, and the services with tag patterns."""
 
-    `services` are those whose template uses tags.
-    """
-    tags = {printable(key): printable(value) for key, value in record.tags.items()}
+    names: frozenset[str] = frozenset()
+    tagged: tuple[TaggedService, ...] = ()
+
+    @classmethod
+    def of(cls, services: Iterable[TaggedService]) -> TagRules:
+        """Return the rules of these services."""
+        services = tuple(services)
+        return cls(frozenset([each.name for each in services]), tuple([each for each in services if each.tags]))
+
+
+NO_RULES = TagRules()
+
+
+def stripped_tags(tags: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+    """Return tags without surrounding whitespace. `state` wins over `state `: it is the one that commands set."""
+    return {key.strip(): value.strip() for key, value in tags.items() if key == key.strip() or key.strip() not in tags}
+
+
+def parse_member(record: MemberRecord, rules: TagRules = NO_RULES) -> Member | Quarantined:
+    """Return the member of a record, or a `Quarantined` with the field that does not parse and the reason."""
+    raw = stripped_tags(record.tags)
+    tags = {printable(key): printable(value) for key, value in raw.items()}
     try:
-        for service in services:
+        for service in rules.tagged:
             if service.matches(tags):
-                _check_tags(record.tags, service)
+                _check_tags(raw, service)
         name = _name("name", record.name)
         return Member(
             name=name,
-            node=_name("tag node", record.tags[b"node"]) if b"node" in record.tags else name,
+            node=_name("tag node", raw[b"node"]) if b"node" in raw else name,
             address=_address(record.address),
             role=tags.get("role"),
-            port=_port(record.tags, "port"),
-            weight=_weight(record.tags, "weight"),
-            state=_state(record.tags, "state"),
+            port=_port(raw, "port"),
+            weight=_weight(raw, "weight"),
+            state=_state(raw, "state"),
             tags=tags,
-            service_tags={service: _service_tags(record.tags, service) for service in _services_in(tags)},
+            service_tags=_service_tags(raw, _services_in(tags), rules.names),
         )
     except _InvalidField as error:
         return Quarantined(
             shown_name(record.name),
             str(error),
             _address_or_none(record.address),
-            _valid_node(record.tags),
-            _valid_states(record.tags, _services_in(tags)),
+            _valid_node(raw),
+            _valid_states(raw, _services_in(tags)),
         )
 
 
@@ -173,10 +195,19 @@ def _services_in(tags: Iterable[str]) -> frozenset[str]:
     return frozenset(name for name in names if NAME.fullmatch(name))
 
 
-def _service_tags(tags: Mapping[bytes, bytes], service: str) -> ServiceTags:
-    return ServiceTags(
-        _port(tags, f"port.{service}"), _weight(tags, f"weight.{service}"), _state(tags, f"state.{service}")
-    )
+def _service_tags(
+    tags: Mapping[bytes, bytes], suffixes: Iterable[str], services: Container[str]
+) -> dict[str, ServiceTags]:
+    found = {}
+    for name in suffixes:
+        try:
+            found[name] = ServiceTags(
+                _port(tags, f"port.{name}"), _weight(tags, f"weight.{name}"), _state(tags, f"state.{name}")
+            )
+        except _InvalidField:
+            if name in services:
+                raise
+    return found
 
 
 def _port(tags: Mapping[bytes, bytes], tag: str) -> int | None:
@@ -202,6 +233,6 @@ def _state(tags: Mapping[bytes, bytes], tag: str) -> AdminState:
     if raw is None:
         return AdminState.READY
     try:
-        return AdminState(raw.decode("ascii"))
+        return AdminState(raw.decode("ascii").lower())
     except ValueError:  # of the state or of its bytes
         raise _InvalidField(f"tag {tag} {_shown(raw)} is not one of ready, drain, maint") from None

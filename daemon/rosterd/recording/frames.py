@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import Any, TypeAlias
 
 from rosterd.members.table import Table
-from rosterd.members.validation import parse_member
+from rosterd.members.validation import TagRules, parse_member
 from rosterd.model import AdminState, Entry, MemberRecord, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, Lines, Own, View
@@ -242,9 +242,9 @@ def inputs_of(state: State, now: float) -> Inputs:
         answered=dict(pairs("answered")) if facts["knows_answered"] else None,
     )
     services = tuple(ServiceSettings.model_validate(service) for service in settings["services"])
-    tagged = tuple(service for service in services if service.tags)
+    rules = TagRules.of(services)
     return Inputs(
-        Table({name: _entry_of(name, row, tagged) for name, row in state.get("members", {}).items()}),
+        Table({name: _entry_of(name, row, rules) for name, row in state.get("members", {}).items()}),
         services,
         view,
         PolicySettings.model_validate(settings["policy"]),
@@ -274,7 +274,7 @@ def _history(section: Mapping[str, Json]) -> Iterable[tuple[tuple[str, Any, int]
         yield (service, ip_address(address), int(port)), tuple(found)
 
 
-def _entry_of(name: str, row: Json, tagged: Iterable[ServiceSettings]) -> Entry:
+def _entry_of(name: str, row: Json, rules: TagRules) -> Entry:
     raw = row["record"]
     if raw is None:
         return Entry(name, Status(row["status"]), row["since"], None, None, row["unfit_since"])
@@ -285,4 +285,4 @@ def _entry_of(name: str, row: Json, tagged: Iterable[ServiceSettings]) -> Entry:
         tags={key.encode("latin-1"): value.encode("latin-1") for key, value in raw["tags"].items()},
         status=raw["status"].encode("latin-1"),
     )
-    return Entry(name, Status(row["status"]), row["since"], record, parse_member(record, tagged), row["unfit_since"])
+    return Entry(name, Status(row["status"]), row["since"], record, parse_member(record, rules), row["unfit_since"])

@@ -18,7 +18,7 @@ from typing import Final
 
 from rosterd.errors import NodeUnknown
 from rosterd.escaping import printable
-from rosterd.members.validation import NAME
+from rosterd.members.validation import NAME, stripped_tags
 from rosterd.model import AdminState, MemberRecord
 
 SHOWN: Final = 20
@@ -72,7 +72,12 @@ class Node:
 def nodes_of(records: Iterable[MemberRecord]) -> tuple[Node, ...]:
     """Return the members whose name parses, in the order of their names."""
     nodes = [
-        Node(name, _name(record.tags.get(b"node", b"")) or name, printable(record.status), *_states(record))
+        Node(
+            name,
+            _name(stripped_tags(record.tags).get(b"node", b"")) or name,
+            printable(record.status),
+            *_states(record),
+        )
         for record in records
         if (name := _name(record.name))
     ]
@@ -126,6 +131,7 @@ def _name(raw: bytes) -> str:
 
 def _states(record: MemberRecord) -> tuple[str, Mapping[str, str]]:
     """Return the tag `state`, and the tags for single services."""
-    states = {printable(tag): printable(value) for tag, value in record.tags.items() if tag.startswith(b"state")}
+    tags = stripped_tags(record.tags)
+    states = {printable(tag): printable(value.lower()) for tag, value in tags.items() if tag.startswith(b"state")}
     of_services = {tag.removeprefix(f"{STATE}."): state for tag, state in states.items() if tag.startswith(f"{STATE}.")}
     return states.get(STATE, AdminState.READY.value), of_services

@@ -10,9 +10,11 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from rosterd.escaping import escaped, printable, raw_of, shown_name
-from rosterd.members.validation import parse_member, parse_status, template_tags
-from rosterd.model import AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
-from rosterd.settings import ServiceSettings
+from rosterd.members.validation import TagRules, parse_member, parse_status, template_tags
+from rosterd.model import AdminState, Member, MemberRecord, Quarantined, ServiceTags, Snapshot, Status
+from rosterd.reconcile.state.membership import Membership
+from rosterd.serf.node_names import nodes_of
+from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import forms_of, hostile_records, hostile_text, record
 
 SAFE_NAME = re.compile(r"\A[A-Za-z0-9][A-Za-z0-9._-]{0,127}\Z", re.ASCII)
@@ -273,9 +275,7 @@ class TestNumbers:
         "text",
         [
             b"",
-            b" 80",
-            b"80 ",
-            b"80\n",
+            b"8 0",
             b"+80",
             b"-1",
             b"8_0",
@@ -309,10 +309,44 @@ class TestState:
         """An operator can set no other state."""
         assert member_of(parse_member(with_tag("state", state.value.encode()))).state is state
 
-    @pytest.mark.parametrize("text", [b"", b"Ready", b"drain ", b"down", b"\xff"])
+    @pytest.mark.parametrize("text", [b"", b"drained", b"down", b"\xff"])
     def test_any_other_state_is_quarantined(self, text: bytes) -> None:
         """A typing error must not put a server into service."""
         assert reason_of(parse_member(with_tag("state", text))).endswith("is not one of ready, drain, maint")
+
+
+@pytest.mark.parametrize("typed", [" {} ", "{}\r\n", "\t{}"])
+def test_whitespace_around_tags_and_the_case_of_a_state_are_ignored(typed: str) -> None:
+    tags = {"role": "backend", "node": "shop", "port": "81", "weight": "50", "state": "DRAIN", "state.a": "Maint"}
+    raw = {typed.format(tag).encode(): typed.format(value).encode() for tag, value in tags.items()}
+    member = member_of(parse_member(record("web-1")._replace(tags=raw)))
+    assert (member.role, member.node) == ("backend", "shop")
+    assert member.tags_for("b") == ServiceTags(81, 50, AdminState.DRAIN)
+    assert member.tags_for("a").state is AdminState.MAINT
+    (node,) = nodes_of([record("web-1")._replace(tags=raw)])
+    assert (node.node, node.state, node.service_states) == ("shop", "drain", {"a": "maint"})
+
+
+@pytest.mark.parametrize("tags", [{"state": "drain", "state ": "ready"}, {"state ": "ready", "state": "drain"}])
+def test_tag_that_commands_set_wins_over_one_with_whitespace(tags: dict[str, str]) -> None:
+    assert member_of(parse_member(record("a", **tags))).state is AdminState.DRAIN
+
+
+def test_tag_of_another_program_is_ignored_until_its_suffix_names_a_service() -> None:
+    reply = Snapshot((record("a", **{"port.metrics": "9100/tcp", "state.owner": "ops"}),), 0)
+    membership, services = Membership(), [ServiceSettings(name="nodes")]
+    membership.advance(reply, 0.0, PolicySettings(), served=(), services=services)
+    assert member_of(membership.table.entries["a"].subject).service_tags == {}
+    membership.advance(reply, 1.0, PolicySettings(), served=(), services=[*services, ServiceSettings(name="metrics")])
+    assert reason_of(membership.table.entries["a"].subject).startswith("tag port.metrics '9100/tcp'")
+
+
+def test_changing_tag_of_another_program_is_no_flapping() -> None:
+    membership, services = Membership(), [ServiceSettings(name="nodes")]
+    for number in range(3):
+        reply = Snapshot((record("a", **{"weight.cache": str(number)}),), 0)
+        membership.advance(reply, float(number), PolicySettings(), served={"a"}, services=services)
+    assert not membership.penalties
 
 
 class TestStatus:
@@ -428,7 +462,8 @@ class TestServiceTags:
     @pytest.mark.parametrize(("tag", "value"), [("port.a", "0"), ("weight.a", "257"), ("state.a", "off")])
     def test_reason_has_the_tag_with_the_invalid_value(self, tag: str, value: str) -> None:
         """The member is quarantined, as for a plain tag."""
-        assert reason_of(parse_member(record("a", **{tag: value}))).startswith(f"tag {tag} '{value}' is not")
+        found = parse_member(record("a", **{tag: value}), TagRules.of([ServiceSettings(name="a")]))
+        assert reason_of(found).startswith(f"tag {tag} '{value}' is not")
 
     @pytest.mark.parametrize("tag", ["port", "port.", "ports.a", "port.a b", "port.-a", "a.port"])
     def test_tag_without_a_valid_service_name_is_ignored(self, tag: str) -> None:
@@ -445,17 +480,17 @@ class TestTagsForTemplates:
     @pytest.mark.parametrize("value", ["eu-1", "a.b:c/d_e", "a" * 64])
     def test_value_that_matches_its_pattern_is_available_in_templates(self, value: str) -> None:
         """It is one word of HAProxy's configuration."""
-        member = member_of(parse_member(record("a", zone=value), [self.ZONED]))
+        member = member_of(parse_member(record("a", zone=value), TagRules.of([self.ZONED])))
         assert template_tags(member.tags, self.ZONED.tags) == {"zone": value}
 
     @pytest.mark.parametrize("value", ["x", "a" * 65, "a b", "a\nserver", "${HOME}", "%[src]", "é", "\\", ""])
     def test_member_with_an_unsafe_value_or_one_that_does_not_match_is_quarantined(self, value: str) -> None:
         """The pattern alone would allow all but the first."""
-        found = parse_member(record("a", zone=value), [self.ZONED])
+        found = parse_member(record("a", zone=value), TagRules.of([self.ZONED]))
         assert reason_of(found).endswith("does not match [^x]+, from services.tags of nodes")
         assert template_tags({"zone": value}, self.ZONED.tags) == {"zone": ""}
 
     def test_member_without_the_tag_or_of_another_service_is_valid(self) -> None:
         """So a new tag takes no server out."""
-        member_of(parse_member(record("a"), [self.ZONED]))
-        member_of(parse_member(record("a", role="other", zone="x"), [self.ZONED]))
+        member_of(parse_member(record("a"), TagRules.of([self.ZONED])))
+        member_of(parse_member(record("a", role="other", zone="x"), TagRules.of([self.ZONED])))

@@ -13,7 +13,7 @@ from rosterd.members.flap_damping import (
     updated_penalties,
 )
 from rosterd.members.table import EMPTY, Table, advance, advance_some, inherit
-from rosterd.members.validation import TaggedService
+from rosterd.members.validation import TaggedService, TagRules
 from rosterd.model import Address, Change, Member, MemberRecord, ServerKey, Snapshot, Status
 from rosterd.model.layered import between_common_ends, plain
 
@@ -49,11 +49,11 @@ class Membership:
         inherited, known = inherit(names, now), self.table
         unlisted = inherited.entries.keys() - known.entries.keys()
         entries = plain(inherited.entries) | plain(known.entries)
-        self.table = Table(entries, known.services, known.unlisted | unlisted)
+        self.table = Table(entries, known.rules, known.unlisted | unlisted)
 
     def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
         """Return how many records `advance` has to look at."""
-        is_same_validation = _tagged(services) == self.table.services
+        is_same_validation = TagRules.of(services) == self.table.rules
         if snapshot is None or (snapshot is self._taken and is_same_validation):
             return 0
         records = self._changed_records(snapshot) if is_same_validation else None
@@ -71,17 +71,17 @@ class Membership:
         """Update the table from the agent's newest reply; returns the changes.
 
         A reply that was taken before changes nothing, except that a member that is `unseen` and no longer `served` is
-        forgotten, and that other `services.tags` have the members validated again.
+        forgotten, and that other service names or `services.tags` have the members validated again.
         """
-        tagged = _tagged(services)
-        is_old = snapshot is self._taken and tagged == self.table.services
+        is_same_validation = TagRules.of(services) == self.table.rules
+        is_old = snapshot is self._taken and is_same_validation
         if snapshot is None or (is_old and not self._forgets(served)):
             return ()
         before, some = self.table, self._changed_records(snapshot)
         following = None
-        if some is not None and tagged == before.services:
+        if some is not None and is_same_validation:
             following = advance_some(before, some, now, served=served)
-        table, changes = following or advance(before, snapshot.records, now, served=served, services=tagged)
+        table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
         self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
         # Last: after an error before this line, the next turn takes the reply again.
         self.table, self._taken, self._compared = table, snapshot, None
@@ -125,8 +125,3 @@ class Membership:
         records = snapshot.records[after]
         gone = {each.name for each in self._taken.records[before]}.difference(each.name for each in records)
         return None if gone else records
-
-
-def _tagged(services: Iterable[TaggedService]) -> tuple[TaggedService, ...]:
-    """Return the services for whose tags members are validated."""
-    return tuple(service for service in services if service.tags)
