@@ -11,8 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from difflib import unified_diff
 from ipaddress import ip_address
@@ -22,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from rosterd.admin.client import asked
-from rosterd.api.member_records import records_in, records_of
+from rosterd.api.member_records import MAX_FILE_BYTES, records_in, records_of
 from rosterd.api.plan import dry_run_answer
 from rosterd.cli.certificate_check import certificate_changes
 from rosterd.cli.dry_run_shares import with_shares
@@ -32,13 +31,16 @@ from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.errors import ConfigFileError, ConfigRefused, MembersFileError, ProxyBinaryError
+from rosterd.members.balancers import ROLE
 from rosterd.members.table import EMPTY, Table, advance, inherit
 from rosterd.model import (
     Address,
     AdminState,
     Backend,
     Desired,
+    Member,
     MemberRecord,
+    Quarantined,
     Reason,
     ReasonKind,
     Reload,
@@ -46,8 +48,9 @@ from rosterd.model import (
     Runtime,
     Server,
     ServerKey,
+    Status,
 )
-from rosterd.policy import Lines, View, answers_in, decide, inherited_lines
+from rosterd.policy import Decision, Lines, View, answers_in, decide, inherited_lines
 from rosterd.policy.check_pace import paced
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.runtime_api.actions import lines_of
@@ -59,6 +62,7 @@ from rosterd.reconcile.planning.next_plan import Planned, Situation, next_plan
 from rosterd.reconcile.planning.running_text import template_servers_of, text_on_disk
 from rosterd.reconcile.planning.runtime_step import Means
 from rosterd.settings import Settings
+from rosterd.system.bounded_input import label_of, opened, read_all
 from rosterd.system.interfaces import read_addresses
 
 if TYPE_CHECKING:  # the command loads little
@@ -208,6 +212,7 @@ def _members(
 ) -> tuple[Table, View, Mapping[str, Any]]:
     """Return the members and the view of a file, or of the running daemon together with its status."""
     template_servers, tracked = blueprint.template_servers, blueprint.tracked_services
+    skipped: dict[str, str] = {}
     if file is None:
         answer, now = (wait() for wait in answers)
         lines = _served_lines(now)
@@ -215,16 +220,26 @@ def _members(
         known = inherit({name for servers in lines.values() for name in servers}, _NOW)
         damped_until = {row["server"]: _NOW + row["for_s"] for row in now.get("damped", [])}
         own = blueprint.listens_at(_addresses(now["agent"].get("address")))
-        table = _table(known, records_in(answer, blueprint.settings.admin.listen), blueprint.settings)
+        records = records_in(answer, blueprint.settings.admin.listen, skipped.__setitem__)
+        _warn_of_left_out(each for each in skipped.items() if each[0] not in known.entries)
+        table = _table(known, records, blueprint.settings)
         overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
         return table, replace(view, template_servers=template_servers, tracked_services=tracked), now
-    try:
-        text = sys.stdin.read() if file == "-" else Path(file).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        raise MembersFileError(f"{file}: cannot be read: {error}") from error
-    table = _table(EMPTY, records_of(text, "standard input" if file == "-" else file), blueprint.settings)
+    records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
+    _warn_of_left_out(skipped.items())
+    table = _table(EMPTY, records, blueprint.settings)
     return table, replace(_view({}), template_servers=template_servers, tracked_services=tracked), {}
+
+
+def _read_members(file: str) -> str:
+    try:
+        with opened(file) as stream:
+            return read_all(stream, MAX_FILE_BYTES)
+    except OSError as error:
+        raise MembersFileError(f"{label_of(file)}: cannot be read: {error.strerror}") from error
+    except UnicodeDecodeError as error:
+        raise MembersFileError(f"{label_of(file)}: is not UTF-8 (byte {error.start}): save it as UTF-8") from error
 
 
 def _addresses(of_agent: str | None) -> frozenset[Address]:
@@ -236,8 +251,7 @@ def _addresses(of_agent: str | None) -> frozenset[Address]:
 
 
 def _table(known: Table, records: tuple[MemberRecord, ...], settings: Settings) -> Table:
-    tagged = tuple(service for service in settings.services if service.tags)
-    table, _ = advance(known, records, _NOW, served=known.entries.keys(), services=tagged)
+    table, _ = advance(known, records, _NOW, served=known.entries.keys(), services=settings.services)
     return table
 
 
@@ -273,6 +287,44 @@ def _manual_states(lines: Lines) -> Mapping[ServerKey, AdminState]:
 
 def _decided(blueprint: Blueprint, table: Table, view: View, status: Mapping[str, Any]) -> tuple[Backend, ...]:
     settings = blueprint.settings
-    backends = decide(table, settings.services, view, settings.policy, _NOW).backends
+    decision = decide(table, settings.services, view, settings.policy, _NOW)
+    _warn_of_left_out(_left_out(table, decision, is_of_file=not status))
     before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
-    return paced(backends, settings, blueprint.tracked_services, before)
+    return paced(decision.backends, settings, blueprint.tracked_services, before)
+
+
+def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator[tuple[str, str]]:
+    """Yield the members that lack a server, each with the reason."""
+    reasons = [
+        *((each.name, f"in {each.service}: {each.reason}") for each in decision.barred),
+        *((each.name, f"in {each.service}: {each.by} has the same address and port") for each in decision.displaced),
+        *(
+            (name, f"{each.service} has its {each.max_servers} servers; raise services.max_servers")
+            for each in decision.full
+            for name in each.left_out
+        ),
+    ]
+    yield from reasons
+    known = {name for name, _ in reasons}.union(*decision.lines.values())
+    damped = {each.name for each in decision.damped}
+    for name, entry in table.entries.items():
+        if name in known:
+            continue
+        if isinstance(entry.subject, Quarantined):
+            yield name, entry.subject.reason
+        elif name in damped:
+            yield name, "damped for flapping"
+        elif not is_of_file:
+            continue  # a running cluster remembers members that are gone, and may have some for other purposes
+        elif entry.status is not Status.ALIVE:
+            yield name, f"status is {entry.status.value}"
+        elif isinstance(entry.subject, Member) and entry.subject.role != ROLE:
+            yield name, f"no service matches the tags (role={entry.subject.role or ''}); see services.match"
+
+
+def _warn_of_left_out(members: Iterable[tuple[str, str]]) -> None:
+    by_reason: dict[str, list[str]] = {}
+    for name, reason in members:
+        by_reason.setdefault(reason, []).append(name)
+    for reason, names in by_reason.items():
+        typer.echo(f"rosterd: warning: left out ({reason}): {', '.join(names)}", err=True)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import json
 import os
 import secrets
 from collections.abc import Iterator
@@ -17,6 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from rosterd.errors import KeysError
+from rosterd.system.bounded_input import decoded, parse_json
+from rosterd.system.regular_file import read_regular
 from rosterd.system.whole_file import replace_file
 
 KEY_BYTES: Final = 32
@@ -51,9 +52,9 @@ class Keyring:
             KeysError: the file is absent, may not be read, or is no keyring.
         """
         with self._errors(self._path):
-            content = self._path.read_bytes()
+            content = read_regular(self._path)
         try:
-            found = json.loads(content)
+            found = parse_json(decoded(content))
         except ValueError:
             found = None
         if not isinstance(found, list) or not found or not all(isinstance(key, str) for key in found):

@@ -7,13 +7,14 @@ regular files are opened; links are followed.
 from __future__ import annotations
 
 import errno
-import io
 import os
 import stat
 from pathlib import Path
 from typing import cast
 
-MAX_BYTES = 16 * 1024 * 1024
+from rosterd.system.bounded_input import MIB, decoded, too_large
+
+MAX_BYTES = 16 * MIB
 
 _KINDS = {
     stat.S_IFIFO: "a FIFO",
@@ -24,26 +25,23 @@ _KINDS = {
 }
 
 
-def read_regular(path: Path) -> bytes:
+def read_regular(path: Path, max_bytes: int = MAX_BYTES) -> bytes:
     """Return the content of a regular file; raise OSError for anything else, with its kind as `strerror`."""
     _require_regular(path.stat())  # opening a device can have effects
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(descriptor, "rb") as file:
         _require_regular(os.fstat(descriptor))  # it may have been replaced
-        content = cast("bytes | None", file.read(MAX_BYTES + 1))
+        content = cast("bytes | None", file.read(max_bytes + 1))
     if content is None:  # some files of /proc are regular and wait for content, such as /proc/kmsg
         raise OSError(errno.EAGAIN, "it has no content yet: put a regular file in its place")
-    if len(content) > MAX_BYTES:
-        raise OSError(errno.EFBIG, f"it is larger than {MAX_BYTES // 1024**2} MiB")
+    if len(content) > max_bytes:
+        raise too_large(max_bytes)
     return content
 
 
-def read_text(path: Path) -> str:
-    """Return the UTF-8 text of a regular file, with normalised line breaks; raises as `read_regular` does.
-
-    Some editors of Windows begin a file with a byte order mark, which is no part of its text.
-    """
-    return io.StringIO(read_regular(path).decode("utf-8-sig"), newline=None).read()
+def read_text(path: Path, max_bytes: int = MAX_BYTES) -> str:
+    """Return the text of a regular file; raises as `read_regular` and `decoded` do."""
+    return decoded(read_regular(path, max_bytes))
 
 
 def _require_regular(found: os.stat_result) -> None:

@@ -14,7 +14,7 @@ MembersFile = Annotated[
     typer.Option(
         "--members",
         metavar="FILE",
-        help="File with members, as `rosterd members --json` prints them; - is standard input",
+        help="File with members, from `rosterd members --json` or `serf members -format=json`; - is standard input",
     ),
 ]
 
