@@ -15,24 +15,29 @@ import typer
 from rosterd.errors import RecordingError
 from rosterd.recording.anonymous import anonymized
 from rosterd.recording.disk_ring import frames_in
-from rosterd.recording.file import frames_of, frames_since, text_of
+from rosterd.recording.file import MAX_FILE_BYTES, MAX_LINE_BYTES, frames_of, frames_since, text_of
 from rosterd.recording.replay import Replay, replayed
 from rosterd.settings import load
+from rosterd.system.bounded_input import label_of, opened, read_lines
 
 STDOUT = "-"
 
 _SPAN = re.compile(r"([0-9]{1,6})([smhd])")
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
+_OF_DAMAGE = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
+"""What a frame with wrong contents raises; only its outer fields are checked when it is read."""
 
 
 def record(settings_file: Path | None, file: str, since: str, change: Callable[[Sequence[Any]], Sequence[Any]]) -> int:
     """Write the decisions since a while ago to a file; `change` makes them anonymous, or returns them as they are."""
     folder = load(settings_file).proxy.state_dir
-    begin = (datetime.now(UTC) - _span(since)).isoformat(timespec="milliseconds")
+    begin = (datetime.now(UTC) - min(_span(since), timedelta(days=36_500))).isoformat(timespec="milliseconds")
     try:
         frames = change(tuple(frames_since(frames_in(folder), begin)))
     except OSError as error:
         raise RecordingError(f"{error.filename}: cannot be read: {error.strerror}") from error
+    except _OF_DAMAGE as error:
+        raise _damaged(f"{folder}/recording-*.jsonl", error) from error
     if not frames:
         raise RecordingError(f"{folder}: there is no recording: the daemon has not decided anything yet")
     if file == STDOUT:
@@ -53,16 +58,20 @@ def make_anonymous(frames: Sequence[Any]) -> Sequence[Any]:
 
 def replay(file: str, assignments: Sequence[str], show: Callable[[Mapping[str, Any]], None]) -> int:
     """Decide a recording again, and show what differs; return 1 if anything does."""
+    label = label_of(file)
     try:
-        text = sys.stdin.read() if file == STDOUT else Path(file).read_text(encoding="ascii")
-    except (OSError, UnicodeDecodeError) as error:
-        raise RecordingError(f"{file}: cannot be read: {error}") from error
-    try:
-        result = replayed(frames_of(text, file), assignments)
-    except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise RecordingError(f"{file}: a decision lacks something, or has it in another form: {error!r}") from error
+        with opened(file) as stream:
+            result = replayed(frames_of(read_lines(stream, MAX_FILE_BYTES, MAX_LINE_BYTES), label), assignments)
+    except OSError as error:
+        raise RecordingError(f"{label}: cannot be read: {error.strerror}") from error
+    except _OF_DAMAGE as error:
+        raise _damaged(label, error) from error
     show(answer_of(result))
     return 1 if result.differences else 0
+
+
+def _damaged(label: str, error: Exception) -> RecordingError:
+    return RecordingError(f"{label}: a decision lacks something, or has it in another form: {error!r:.500}")
 
 
 def answer_of(result: Replay) -> Mapping[str, Any]:
@@ -83,6 +92,6 @@ def answer_of(result: Replay) -> Mapping[str, Any]:
 
 
 def _span(text: str) -> timedelta:
-    if (found := _SPAN.fullmatch(text)) is None:
+    if (found := _SPAN.fullmatch(text.strip())) is None:
         raise RecordingError(f"--since {text}: write a number and s, m, h or d, such as 10m")
     return timedelta(**{_UNITS[found[2]]: int(found[1])})

@@ -4,13 +4,27 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeGuard
 
 from rosterd import __version__
 from rosterd.errors import RecordingError
 from rosterd.recording.frames import Frame, State, advanced, whole
+from rosterd.system.bounded_input import MIB, parse_json
 
 FORMAT = 1
-"""Number of the format; another one cannot be read."""
+FORMAT_KEY = "rosterd_recording"
+"""Has the format: in the first line of a file, and in the whole frames of the disk ring, where absent means 1."""
+
+MAX_FILE_BYTES = 512 * MIB
+MAX_LINE_BYTES = 64 * MIB
+
+_FIELDS: dict[str, type | tuple[type, ...]] = {
+    "at": (int, float),
+    "time": str,
+    "is_whole": bool,
+    "set": dict,
+    "gone": dict,
+}
 
 
 def frames_since(frames: Iterable[Frame], since: str) -> Iterator[Frame]:
@@ -32,34 +46,42 @@ def frames_since(frames: Iterable[Frame], since: str) -> Iterator[Frame]:
 
 def text_of(frames: Sequence[Frame]) -> str:
     """Return the file's text."""
-    lines = [{"rosterd_recording": FORMAT, "version": __version__}, *frames]
+    lines = [{FORMAT_KEY: FORMAT, "version": __version__}, *frames]
     return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
 
 
-def frames_of(text: str, label: str) -> Iterator[Frame]:
-    """Yield the frames of a file's text.
+def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
+    """Yield the frames of a file's lines.
 
     Raises:
         RecordingError: it is no recording, or of another format, or one of its lines is damaged.
     """
-    lines = text.splitlines()
-    head = _parsed(lines[0], f"{label}: line 1") if lines else {}
-    if not isinstance(head, dict) or "rosterd_recording" not in head:
+    values = (
+        (number, _parsed(line, f"{label}: line {number}")) for number, line in enumerate(lines, 1) if line.strip()
+    )
+    _, head = next(values, (0, None))
+    if not isinstance(head, dict) or FORMAT_KEY not in head:
         raise RecordingError(f"{label}: is no recording; `rosterd record FILE` makes one")
-    if head["rosterd_recording"] != FORMAT:
+    if head[FORMAT_KEY] != FORMAT:
         version = head.get("version", "unknown")
         raise RecordingError(f"{label}: has another format, of rosterd {version}; replay it with that version")
-    for number, line in enumerate(lines[1:], 2):
-        frame = _parsed(line, f"{label}: line {number}")
-        if not isinstance(frame, dict) or not frame.keys() >= {"at", "time", "is_whole", "set", "gone"}:
+    for index, (number, frame) in enumerate(values):
+        if not is_frame(frame):
             raise RecordingError(f"{label}: line {number}: is no decision")
-        if number == 2 and not frame["is_whole"]:
-            raise RecordingError(f"{label}: line 2: its first decision is not whole; the file lacks its beginning")
+        if index == 0 and not frame["is_whole"]:
+            raise RecordingError(
+                f"{label}: line {number}: its first decision is not whole; the file lacks its beginning"
+            )
         yield frame
+
+
+def is_frame(value: object) -> TypeGuard[Frame]:
+    """Return whether parsed JSON has the fields of a frame."""
+    return isinstance(value, dict) and all(isinstance(value.get(key), kind) for key, kind in _FIELDS.items())
 
 
 def _parsed(line: str, label: str) -> object:
     try:
-        return json.loads(line)
-    except (ValueError, RecursionError) as error:
+        return parse_json(line)
+    except ValueError as error:
         raise RecordingError(f"{label}: is damaged, perhaps cut: {error}") from error

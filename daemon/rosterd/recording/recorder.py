@@ -18,6 +18,7 @@ from datetime import datetime
 
 import structlog
 
+from rosterd.errors import RecordingError
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.recording.disk_ring import DiskRing
 from rosterd.recording.frames import FrameEncoder, Json, Moment, json_of
@@ -90,6 +91,8 @@ class FlightRecorder:
             except OSError as error:
                 self._encoder.begin_anew()
                 self.error = f"{self._ring.folder}: {error.strerror}"
+            except RecordingError as error:
+                self.error = str(error)
             else:
                 self.error = ""
 

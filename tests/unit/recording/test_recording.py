@@ -66,7 +66,7 @@ def test_replay_with_the_same_rules_has_the_same_decisions(frames: Sequence[Fram
     """This also holds for a recording from a file. Only the first frame is complete, and later ones have changes."""
     assert [frame["is_whole"] for frame in frames] == [True] + [False] * (len(frames) - 1)
     assert frames[-1]["set"]["members"].keys() == {"shop-2", "shop-3", "sh op"}
-    again = replayed(frames_of(text_of(frames), "file"))
+    again = replayed(frames_of(text_of(frames).splitlines(), "file"))
     assert (again.decisions, again.differences) == (len(frames), ())
 
 
@@ -80,7 +80,7 @@ def test_replay_with_another_setting_shows_the_differences(frames: Sequence[Fram
 
 def test_replay_shows_the_end_of_a_hold_between_two_recorded_decisions() -> None:
     """No decision was recorded in the second after the crash. With a hold of 1 s, the server is removed then."""
-    frames = list(frames_of((INCIDENTS[0]).read_text(encoding="ascii"), "crash"))
+    frames = list(frames_of((INCIDENTS[0]).read_text(encoding="ascii").splitlines(), "crash"))
     (gone,) = replayed(frames, ["policy.hold_s=1"]).differences
     assert gone.replayed == "no server"
     assert gone.time not in {frame["time"] for frame in frames}
@@ -135,6 +135,52 @@ def test_incomplete_frame_does_not_damage_the_next_one(frames: Sequence[Frame], 
     for frame in (frames[0], frames[1]):
         ring.append(frame)
     assert list(frames_in(tmp_path)) == [frames[0], frames[0], frames[1]]
+
+
+def test_ring_without_a_format_is_read_and_continued(frames: Sequence[Frame], tmp_path: Path) -> None:
+    """Release 0.1 wrote none, and reads any line with the fields of a frame."""
+    path = tmp_path / NAMES[0]
+    path.write_text("".join(f"{json.dumps(frame)}\n" for frame in frames))
+    DiskRing(tmp_path).append(frames[0])
+    assert list(frames_in(tmp_path)) == json.loads(json.dumps([*frames, frames[0]]))
+    assert json.loads(path.read_text().splitlines()[-1]) == {"rosterd_recording": 1, **frames[0]}
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ('{"rosterd_recording":2,"moment":1}', "has format 2, and this rosterd has format 1"),
+        ('{"at":1,"rosterd_recording":10}', "has format 10"),
+        ('{"other": 1}', "line 3: is no decision"),
+        ("[1]", "line 3: is damaged"),
+    ],
+)
+async def test_newer_or_damaged_ring_file_is_an_error_and_stays_untouched(
+    tmp_path: Path, line: str, reason: str
+) -> None:
+    async with loop_beside_haproxy(tmp_path, SETTINGS) as loop:
+        await run_incident(loop)
+
+    def record(recorder: FlightRecorder) -> str:
+        for decision in loop.decisions:
+            recorder.note(*decision)
+            recorder.write()
+        return recorder.error
+
+    earlier = FlightRecorder(DiskRing(tmp_path), lambda: BEGIN)
+    earlier.note(*loop.decisions[0])
+    earlier.write()
+    path = tmp_path / NAMES[0]
+    path.write_text(content := f"{path.read_text()}{line}\n")
+    with pytest.raises(RecordingError, match=reason):
+        list(frames_in(tmp_path))
+    recorder = FlightRecorder(DiskRing(tmp_path, max_bytes=1), lambda: BEGIN)
+    assert reason in record(recorder)
+    assert path.read_text() == content
+    assert not (tmp_path / NAMES[1]).exists()
+    path.rename(tmp_path / "elsewhere")
+    assert record(recorder) == ""
+    assert replayed(frames_in(tmp_path)).decisions == len(loop.decisions)
 
 
 async def test_recorded_decisions_can_be_made_again(tmp_path: Path) -> None:
@@ -233,13 +279,13 @@ HEAD = json.dumps({"rosterd_recording": 1, "version": "1.0"})
 def test_damaged_recording_is_an_error_that_names_the_line(text: str, reason: str) -> None:
     """The message has the remedy if there is one."""
     with pytest.raises(RecordingError) as refused:
-        list(frames_of(text, "f"))
+        list(frames_of(text.splitlines(), "f"))
     assert str(refused.value).startswith(reason)
 
 
 @pytest.mark.parametrize("incident", INCIDENTS, ids=lambda path: path.stem)
 def test_recorded_incident_has_the_same_decisions(incident: Path) -> None:
     """`tests/fixtures/incidents/record.py` records them on real clusters. A changed rule may need new recordings."""
-    again = replayed(frames_of(incident.read_text(encoding="ascii"), incident.name))
+    again = replayed(frames_of(incident.read_text(encoding="ascii").splitlines(), incident.name))
     assert again.decisions > 5
     assert again.differences == ()
