@@ -9,13 +9,20 @@ mistake. The key itself stays valid: only another key for the cluster excludes t
 from __future__ import annotations
 
 import base64
-import binascii
+import contextlib
 import json
 import re
 import time
 from dataclasses import dataclass, field
+from typing import IO
 
 PREFIX = "rosterd1."
+"""The digit is the version of the format."""
+
+MAX_BYTES = 8192
+
+_DEBRIS = re.compile(r"""[^!-~]|["'`]""")
+"""What mail, chat and editors add: line breaks, quotes, byte order marks, and the zero bytes of UTF-16."""
 
 _SEED = re.compile(r"[A-Za-z0-9._:\[\]-]+")
 """A host, perhaps with a port. A line break would add a variable to the agent's environment, which has the seeds."""
@@ -49,23 +56,49 @@ def encode(token: Token) -> str:
     return PREFIX + base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
+def read(stream: IO[bytes], now: float) -> Token:
+    """Read a token, which may be wrapped over several lines. The stream need not end after it.
+
+    Raises:
+        TokenError: as `decode`.
+    """
+    text = ""
+    while line := stream.readline(MAX_BYTES + 1 - len(text)):
+        text += line.decode("latin-1")
+        with contextlib.suppress(TokenError):
+            _parse(text)
+            break
+        if stream.isatty():  # a person waits for the error
+            break
+    return decode(text, now)
+
+
+def _parse(text: str) -> Token:
+    if len(text) > MAX_BYTES:
+        raise TokenError(f"this is no token of rosterd: it is longer than {MAX_BYTES} bytes; copy only the token")
+    word = _DEBRIS.sub("", text)
+    if not word.startswith(PREFIX):
+        if version := re.match(r"rosterd([0-9]{1,4})\.", word):
+            raise TokenError(f"the token has format {version[1]}, of a newer rosterd: upgrade rosterd-node here")
+        raise TokenError(f"this is no token of rosterd: it does not begin with {PREFIX}; copy the whole word")
+    body = word[len(PREFIX) :].rstrip("=")
+    try:
+        content = json.loads(base64.b64decode(body + "=" * (-len(body) % 4), altchars=b"-_", validate=True))
+        token = Token(tuple(map(str, content["seeds"])), str(content["key"]), int(float(content["expires"])))
+        if not all(map(_SEED.fullmatch, token.seeds)):
+            raise ValueError("a seed is no host")  # noqa: TRY301  as any other damage
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+        raise TokenError("the token is damaged: copy the whole word") from None
+    return token
+
+
 def decode(text: str, now: float) -> Token:
     """Return the token that a text encodes.
 
     Raises:
         TokenError: the message says what is wrong and what to do, and never quotes the text, which may have the key.
     """
-    word = text.strip()
-    if not word.startswith(PREFIX):
-        raise TokenError(f"this is no token of rosterd: it does not begin with {PREFIX}; copy the whole word")
-    body = word[len(PREFIX) :]
-    try:
-        content = json.loads(base64.b64decode(body + "=" * (-len(body) % 4), altchars=b"-_", validate=True))
-        token = Token(tuple(map(str, content["seeds"])), str(content["key"]), int(content["expires"]))
-        if not all(map(_SEED.fullmatch, token.seeds)):
-            raise ValueError("a seed is no host")  # noqa: TRY301  as any other damage
-    except (binascii.Error, ValueError, KeyError, TypeError):
-        raise TokenError("the token is damaged: copy the whole word") from None
+    token = _parse(text)
     if now > token.expires:
         hours, clock = (now - token.expires) / 3600, time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(now))
         raise TokenError(
