@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field
 
 from rosterd.model import Endpoint
 from rosterd.paths import UNIX_PREFIX
@@ -27,6 +27,18 @@ PositiveSeconds = Annotated[float, Field(ge=0.001, le=86400)]
 
 Port = Annotated[int, Field(ge=1, le=65535)]
 """A TCP port."""
+
+MAX_SERVICES = 5_000
+
+
+def _few_services(services: object) -> object:
+    if isinstance(services, list | tuple) and len(services) > MAX_SERVICES:
+        raise ValueError(f"there are {len(services):,}, and the limit is {MAX_SERVICES:,}: use several balancers")
+    return services
+
+
+FewServices = BeforeValidator(_few_services)
+"""Refuses too many services before the first one is validated."""
 
 
 def split_host_port(text: str) -> tuple[str, int]:
@@ -154,7 +166,22 @@ WILDCARD = "*."
 """Prefix of a host name that matches all names with the same end."""
 
 
+def _as_clients_send(value: str) -> str:
+    """Return a typed host name without surrounding spaces, and in its `xn--` form."""
+    name = value.strip(" \t\u00a0")
+    if name.isascii():
+        return name
+    import idna  # noqa: PLC0415  large tables, rarely needed; Python's own codec differs from browsers for ß
+
+    wildcard = WILDCARD if name.startswith(WILDCARD) else ""
+    try:
+        return wildcard + idna.encode(name.removeprefix(wildcard), uts46=True).decode()
+    except UnicodeError as error:
+        raise ValueError(f"{value!r} is not a host name, such as www.example.org: {error}") from None
+
+
 def _host_name(value: str) -> str:
+    value = _as_clients_send(value)
     name = value.removeprefix(WILDCARD)
     if value == "*":
         raise ValueError("'*' is every host: leave hosts out, and make the service the first one")
@@ -209,6 +236,7 @@ TagName = Annotated[str, AfterValidator(_tag_name)]
 
 
 def _plain_host_name(value: str) -> str:
+    value = _as_clients_send(value)
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}", value):
         raise ValueError(f"'{value}' is not a host name without a port, such as balancer or www.example.org")
     return value
