@@ -60,7 +60,7 @@ class LoadPlan:
     """The path, the rate and the longest duration of a load.
 
     `path` is asked for, with the request's number in place of `{number}`; `mark_header` names a header of the answer
-    that each sample keeps. `address` has to be in `network`.
+    that each sample keeps. `address` has to be in `network`. `host` replaces it in the Host header.
     """
 
     address: str
@@ -73,6 +73,7 @@ class LoadPlan:
     longest_s: float = 300.0
     backend_header: str = "x-backend-ip"
     mark_header: str = "x-demo"
+    host: str = ""
 
     def __post_init__(self) -> None:
         if ip_address(self.address) not in ip_network(self.network):
@@ -177,7 +178,7 @@ class Load:
         reader, writer = connection
         reusable = False
         try:
-            writer.write(request_of(self.plan.address, self.plan.port, path))
+            writer.write(request_of(self.plan.host or self.plan.address, self.plan.port, path))
             await writer.drain()
             answer = await read_answer(reader)
             reusable = kept and not answer.ends_connection

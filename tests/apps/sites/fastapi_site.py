@@ -1,0 +1,16 @@
+import time
+
+from fastapi import FastAPI
+
+app = FastAPI()
+
+
+@app.get("/")
+def home():
+    return {"Hello": "World"}
+
+
+@app.get("/work/{seconds}")
+def work(seconds: float):
+    time.sleep(seconds)
+    return {"slept": seconds}

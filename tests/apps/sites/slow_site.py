@@ -1,0 +1,11 @@
+import time
+
+from flask import Flask
+
+app = Flask(__name__)
+
+
+@app.get("/")
+def home():
+    time.sleep(1.2)
+    return "Hello"
