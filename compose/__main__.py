@@ -136,9 +136,10 @@ def wait(cluster: ClusterName = DEMO) -> None:
 
 
 @app.command(hidden=True)
-def ready() -> None:
-    """Print the name of the command that replaces this one."""
-    raise typer.BadParameter("`ready` was renamed: run `python -m compose wait`")
+def ready(cluster: ClusterName = DEMO) -> None:
+    """The deprecated name of `wait`."""
+    typer.echo("warning: `ready` is deprecated: run `python -m compose wait`", err=True)
+    wait(cluster)
 
 
 @app.command()

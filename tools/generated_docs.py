@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from prometheus_client import Metric
 
+from rosterd import compat
 from rosterd.admin.gauges import MetricsCollector
 from rosterd.api.overview import overview_of
 from rosterd.paths import ENV_PREFIX
@@ -78,6 +79,8 @@ Without a file every key has its default.
   tables are given as JSON: `ROSTERD_SERF__SEEDS='["10.0.0.1", "web.example.org:7946"]'`.
 - Unknown keys, and variables that name no section, are refused. All mistakes are reported together, each with its key;
   `rosterd check` does that without starting anything.
+- [Keys of earlier releases](upgrade.md#renamed) still work, with a warning. `version = 1` at the top of the file is
+  optional: it is the version of the file's format.
 - A key that ends in `_s` is a duration in seconds; fractions are fine. One that ends in `_per_s` is a number a second.
 - A relative path is relative to the working directory of the daemon.
 - An edit of the file takes effect within a moment. If it is rejected, the log event `config.candidate_rejected` has the
@@ -212,7 +215,8 @@ def _meaning(field: Schema) -> str:
 
 def metrics_page() -> str:
     """Return the content of `docs/metrics.md`."""
-    families = sorted(MetricsCollector(Metrics(), overview_of(at_work()), ()).collect(), key=_metric_name)
+    current = MetricsCollector(Metrics(), overview_of(at_work()), ()).collect()
+    families = sorted(compat.with_old_metrics(current), key=_metric_name)
     return METRICS_OPENING + "".join(map(_metric_row, families))
 
 

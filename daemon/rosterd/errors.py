@@ -31,6 +31,8 @@
     ├── KeysError              members do not have the same gossip key, or cannot get a new one
     ├── SetupRefused           `rosterd init` cannot make this machine a balancer
     ├── DaemonUnreachable      no daemon answers at the admin address, or it answers with an error
+    ├── DaemonTooOld           the daemon is of an earlier release, which lacks what a command needs
+    ├── StateDirUnreadable     the state directory has a newer or a damaged format version
     ├── AdminAddressTaken      the admin address cannot be listened on
     └── StateDirTaken          another daemon runs with the same directory
 
@@ -193,6 +195,18 @@ class DaemonUnreachable(RosterdError):
     """No running daemon answers at the admin address, or it answers with an error."""
 
     exit_code = 7
+
+
+class DaemonTooOld(RosterdError):
+    """The daemon is of an earlier release, which lacks what a command needs."""
+
+    exit_code = 7
+
+
+class StateDirUnreadable(RosterdError):
+    """`proxy.state_dir` has a newer or a damaged format version."""
+
+    exit_code = 9
 
 
 class AdminAddressTaken(RosterdError):

@@ -506,12 +506,6 @@ class TestBesideDaemon:
             finally:
                 bystander.kill()
 
-    def test_old_name_of_guard_override_is_an_error_that_names_the_new_one(self) -> None:
-        """It is an error of usage, with and without a daemon."""
-        result = CliRunner().invoke(app, ["guard", "release"])
-        assert result.exit_code == 2
-        assert "run `rosterd guard override`" in result.stderr
-
     def test_guard_that_is_not_engaged_cannot_be_overridden(self, node: Node) -> None:
         """The reason is on standard error, and the exit code is 1."""
         report = each_status()

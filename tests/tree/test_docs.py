@@ -12,13 +12,13 @@ import pytest
 from structlog.testing import capture_logs
 
 from compose.__main__ import app as compose_app
-from rosterd import errors
+from rosterd import compat, errors
 from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
 from rosterd.errors import RosterdError
 from rosterd.model import Change, Server, Transition
 from rosterd.reconcile.events import member_events
-from rosterd.settings import RENAMED, CheckSettings, Settings
+from rosterd.settings import CheckSettings, Settings
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
 from tests.support.logged_events import Logged, logged_events
@@ -128,29 +128,12 @@ def renamed(page: Page, kind: str) -> dict[str, str]:
     }
 
 
-def test_renamed_settings_are_complete() -> None:
-    """The page lists the keys whose old names the settings still accept."""
-    assert renamed(docs("upgrade.md"), "setting") == RENAMED
-
-
-def test_renamed_metrics_have_their_new_names() -> None:
-    """The new name of each renamed metric exists, and the old one does not."""
-    listed = {spans(row["metric"])[0] for row in docs("metrics.md").rows("metric")}
-    pairs = renamed(docs("upgrade.md"), "metric")
-    assert pairs
-    for old, new in pairs.items():
-        name = new.partition("{")[0]
-        assert name in listed
-        assert name == old.partition("{")[0] or old.partition("{")[0] not in listed
-
-
-def test_renamed_events_have_their_new_names() -> None:
-    """The new name of each renamed event exists, and the old one does not."""
-    listed = {spans(row["event"])[0] for row in docs("log-events.md").rows("event")}
-    pairs = renamed(docs("upgrade.md"), "event")
-    assert pairs
-    assert set(pairs.values()) <= listed
-    assert not set(pairs) & listed
+def test_upgrade_page_lists_the_old_names() -> None:
+    page = docs("upgrade.md")
+    assert renamed(page, "setting") == compat.SETTINGS
+    assert renamed(page, "event") == compat.EVENTS
+    metrics = renamed(page, "metric").items()
+    assert {old.removesuffix("_total"): new.removesuffix("_total") for old, new in metrics} == compat.METRICS
 
 
 def test_template_variables_are_complete() -> None:

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from aiohttp import ETag
 
+from rosterd import compat
 from rosterd.admin import page
 from rosterd.admin.balancer_view import BalancerView
 from rosterd.admin.cached_answer import CachedAnswer
@@ -119,7 +120,7 @@ class AnswerCache:
     def _metrics_in(self, form: Format) -> Callable[[OldWorkers], Awaitable[bytes]]:
         async def metrics(old_workers: OldWorkers) -> bytes:
             figures = MetricsCollector(self._insight.metrics, await self._overviews.latest(), old_workers)
-            return form.encode(Collected(await in_slices(figures.collect())))
+            return form.encode(Collected(await in_slices(compat.with_old_metrics(figures.collect()))))
 
         return metrics
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
 import socket
 import ssl
 from collections.abc import Callable, Iterator, Mapping
@@ -16,11 +17,13 @@ from http import HTTPStatus
 from pathlib import Path
 from queue import Empty, Queue
 from threading import Thread
-from typing import Any, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol, TypeVar
+from urllib.parse import parse_qs
 
+from rosterd import __version__, compat
 from rosterd.admin.http.certificate_file import certificate_in
 from rosterd.admin.http.contract import ALIVE_EVERY_S, MARK, STREAM
-from rosterd.errors import DaemonUnreachable, RosterdError
+from rosterd.errors import DaemonTooOld, DaemonUnreachable, RosterdError
 from rosterd.escaping import escaped
 from rosterd.paths import UNIX_PREFIX
 
@@ -56,6 +59,7 @@ def ask(admin: Admin, path: str) -> dict[str, Any]:
 
     Raises:
         DaemonUnreachable: no process answers, another program does, or the daemon answers with an error.
+        DaemonTooOld: the daemon is of an earlier release and lacks this path; also later, for a field that it lacks.
     """
     return asked(admin, path)()
 
@@ -120,6 +124,8 @@ def _received(items: Queue[T | RosterdError], within_s: float) -> T:
 def _answer(admin: Admin, path: str) -> object:
     try:
         with _response(admin, path, {}, DEADLINE_S) as response:
+            if _is_older(version := response.headers[MARK]):
+                return _of_older_daemon(response.read(), path, version)
             return json.loads(response.read())
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise _unreachable(admin.listen, _reason(error)) from error
@@ -137,6 +143,38 @@ def _events(admin: Admin, after: str) -> Iterator[dict[str, Any]]:
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise _unreachable(admin.listen, _reason(error)) from error
     raise DaemonUnreachable(f"rosterd at {admin.listen} has ended the stream")
+
+
+# --- a daemon of an earlier release -----------------------------------------------------------------------------
+
+
+def _is_older(version: str) -> bool:
+    theirs, ours = ([int(part) for part in re.findall(r"[0-9]{1,9}", each)[:3]] for each in (version, __version__))
+    return bool(theirs) and theirs < ours
+
+
+def _of_older_daemon(body: bytes, path: str, version: str) -> object:
+    """Return a response with current field names; reading a field that the daemon lacks raises DaemonTooOld."""
+
+    class Fields(dict[str, Any]):
+        def __missing__(self, name: str) -> NoReturn:
+            raise _too_old(version, f"the field {name}")
+
+    answer = json.loads(body, object_hook=Fields)
+    route, _, query = path.partition("?")
+    if kind := {"/v1/status": "Status", "/v1/members": "Members"}.get(route):
+        compat.add_current_fields(kind, answer)
+        # The first release ignores these parameters, and would list all rows as if they matched.
+        if parse_qs(query).keys() & {"service", "state"} and isinstance(answer, dict) and "page" not in answer:
+            raise _too_old(version, "filters by service and state")
+    return answer
+
+
+def _too_old(version: str, missing: str) -> DaemonTooOld:
+    return DaemonTooOld(
+        f"the running daemon is version {escaped(version)} and lacks {missing}; this command needs version "
+        f"{__version__}: upgrade and restart the daemon"
+    )
 
 
 # --- one request ------------------------------------------------------------------------------------------------
@@ -189,6 +227,8 @@ def _response(
         with connection.getresponse() as response:
             if MARK not in response.headers:
                 raise DaemonUnreachable(f"what answers at {admin.listen} is not rosterd")
+            if response.status == HTTPStatus.NOT_FOUND and _is_older(response.headers[MARK]):
+                raise _too_old(response.headers[MARK], path.partition("?")[0])
             if response.status != HTTPStatus.OK:
                 body = response.read(MAX_ERROR_BYTES).decode(errors="replace")
                 reason = escaped(" ".join(body.split())) or "no reason given"

@@ -22,6 +22,7 @@ from typing import Any, TypeAlias
 
 from aiohttp import ETag
 
+from rosterd import compat
 from rosterd.admin.gauges import OldWorkers
 from rosterd.admin.http.conditional_get import Tagged, tag_of
 from rosterd.admin.insight import Insight
@@ -107,13 +108,13 @@ class StatusTable:
     async def _answer(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
         reading, old_workers = of_haproxy
         frame = status.status_frame(overview, reading, page, old_workers)
-        services = []
-        for service, backend in zip(frame["services"], overview.backends, strict=True):
+        published, services = compat.with_old_fields("Status", frame), []
+        for service, backend in zip(published["services"], overview.backends, strict=True):
             shown = page.groups[backend.service]
             rows = server_rows.server_rows(overview.report, reading, backend, shown, self._kept)
             services.append(_with_list(service, "servers", await in_slices(row.json() for row in rows)))
         server_rows.forget(self._kept, overview.backends)
-        body = _with_list(frame, "services", services).encode()
+        body = _with_list(published, "services", services).encode()
         await asyncio.sleep(0)
         return Tagged(body, self._tag(overview, selection, frame))
 

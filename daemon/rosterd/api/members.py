@@ -6,6 +6,7 @@ import json
 from collections.abc import MutableMapping
 from typing import TypeAlias
 
+from rosterd import compat
 from rosterd.api import schema
 from rosterd.api.overview import QUARANTINED, Overview
 from rosterd.api.selection import Cut, Selection, cut
@@ -18,6 +19,12 @@ STATES = (*(status.value for status in Status), QUARANTINED)
 
 CHANGING = ("status_age_s", "departures")
 """The volatile fields of a member."""
+
+_CHANGING_JSON = "".join(
+    f', "{name}": {{{place}}}'
+    for name, place in compat.with_old_fields("Member", {name: n for n, name in enumerate(CHANGING)}).items()
+)
+"""A format string for them: `json.dumps` for each member would take several times as long."""
 
 Kept: TypeAlias = MutableMapping[str, tuple[Entry, str]]
 """The other fields in earlier answers, as JSON without the last brace, by the member's name."""
@@ -39,9 +46,8 @@ def text_of(entry: Entry, report: Report, kept: Kept) -> str:
     before = kept.get(entry.name)
     if before is None or before[0] is not entry:
         fields = {name: value for name, value in _member(entry, report).items() if name not in CHANGING}
-        before = kept[entry.name] = entry, json.dumps(fields).removesuffix("}")
-    status_age_s, departures = _changing(entry, report)
-    return f'{before[1]}, "status_age_s": {status_age_s}, "departures": {departures}}}'
+        before = kept[entry.name] = entry, json.dumps(compat.with_old_fields("Member", fields)).removesuffix("}")
+    return before[1] + _CHANGING_JSON.format(*_changing(entry, report)) + "}"
 
 
 def _changing(entry: Entry, report: Report) -> tuple[float, float]:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequenc
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, TypeAlias, cast
 
+from rosterd import compat
 from rosterd.api import schema
 from rosterd.api.wording import UNKNOWN_STATE
 from rosterd.model import AdminState, Backend, RunningServer, Server, ServerKey
@@ -77,7 +78,7 @@ def server_rows(
         sources, before = (server, seen, hold), kept.get(key)
         if before is None or before[0] != sources:
             fields = {name: value for name, value in _server(sources, changing).items() if name not in CHANGING}
-            before = kept[key] = sources, Fixed(fields, json.dumps(fields).removesuffix("}"))
+            before = kept[key] = sources, Fixed(fields, _json(fields).removesuffix("}"))
         yield ServerRow(before[1], changing)
 
 
@@ -141,7 +142,11 @@ def _health_age_s(health: Health | None, now: float, traffic: Figures | None) ->
 @lru_cache(maxsize=8192)
 def _json_of(changing: Changing) -> str:
     """Return the fields as JSON without the first brace; servers without traffic have the same ones."""
-    return json.dumps(dict(zip(CHANGING, changing, strict=True))).removeprefix("{")
+    return _json(dict(zip(CHANGING, changing, strict=True))).removeprefix("{")
+
+
+def _json(fields: Mapping[str, Any]) -> str:
+    return json.dumps(compat.with_old_fields("Server", fields))
 
 
 def forget(kept: Kept, backends: Sequence[Backend]) -> None:

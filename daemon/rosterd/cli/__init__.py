@@ -98,7 +98,7 @@ guard_group = typer.Typer(
     cls=LightGroup, help="The isolation guard, which keeps the servers of failed members.", no_args_is_help=True
 )
 _add(guard_group, "override", commands.guard.override)
-guard_group.command("release", hidden=True)(commands.guard.release)
+guard_group.command("release", cls=LightCommand, hidden=True)(_exits_with_code(commands.guard.release))
 app.add_typer(guard_group, name="guard")
 
 keys_group = typer.Typer(cls=LightGroup, help="List or replace the gossip keys.", no_args_is_help=True)

@@ -17,6 +17,7 @@ from urllib.parse import urlencode
 
 import typer
 
+from rosterd import compat
 from rosterd.admin.client import ask, follow
 from rosterd.api.verdicts import severity_of
 from rosterd.cli.admin_address import AdminAddress, admin_of, checked_admin_of
@@ -62,8 +63,9 @@ def status(settings_file: Path | None, selected: Mapping[str, str], show: Show) 
     `selected` are parameters of `/v1/status`: the servers that are shown.
     """
     answer = ask_daemon(settings_file, _path("/v1/status", selected))
+    severity = severity_of(answer)
     show(answer)
-    return 1 if severity_of(answer) == CRITICAL else 0
+    return 1 if severity == CRITICAL else 0
 
 
 def _path(path: str, parameters: Mapping[str, str]) -> str:
@@ -89,11 +91,11 @@ def check_status(settings_file: Path | None, show: Show) -> int:
     """Show the daemon's status for a monitoring system; return its code of 0 to 3."""
     try:
         answer = ask_daemon(settings_file, f"/v1/status?state=unhealthy&limit={MAX_TROUBLED}")
+        show(answer)
+        return severity_of(answer)
     except RosterdError as error:
         typer.echo(f"UNKNOWN: {error}")
         return UNKNOWN
-    show(answer)
-    return severity_of(answer)
 
 
 def running_versions(settings_file: Path | None) -> Mapping[str, str | None]:
@@ -140,13 +142,17 @@ def _follow(admin: AdminAddress, after: str, show: Show) -> None:
 
 
 def _show_one(event: Mapping[str, Any], kinds: Collection[str], show: Show) -> None:
-    if not kinds or event["event"] in kinds:
+    if _is_selected(event, kinds):
         show(event)
+
+
+def _is_selected(event: Mapping[str, Any], kinds: Collection[str]) -> bool:
+    return not kinds or compat.current_event_name(event["event"]) in kinds
 
 
 def _newest_events(settings_file: Path | None, kinds: Collection[str], limit: int) -> list[dict[str, Any]]:
     found = ask_daemon(settings_file, f"/v1/events?limit={MAX_EVENTS if kinds else limit}")["events"]
-    return [event for event in found if not kinds or event["event"] in kinds][-limit:]
+    return [event for event in found if _is_selected(event, kinds)][-limit:]
 
 
 def override_guard(settings_file: Path | None) -> int:

@@ -22,6 +22,7 @@ from pathlib import Path
 
 import structlog
 
+from rosterd.compat import OldName
 from rosterd.config.blueprint import Blueprint
 from rosterd.config.files import Sources, TemplateText, looks_of
 from rosterd.config.rollout import Rollout
@@ -53,6 +54,7 @@ class _Read:
     text: TemplateText
     settings: Settings | SettingsError
     looks: Looks
+    old_names: list[OldName]
 
 
 class Edits:
@@ -78,6 +80,7 @@ class Edits:
         self._clock = clock
         self._reader = FileReader()
         self._ignored_keys: list[str] = []
+        self._old_names: list[OldName] = []
         self._rejected_since: float | None = None
         self._files = self._files_of(text)
         self._settling = Settling({})
@@ -201,6 +204,10 @@ class Edits:
     async def _try(self, read: _Read) -> Blueprint | SettingsError | TemplateError:
         """Combine settings and template, or return what is wrong with them."""
         self._retry_at = None
+        for name in read.old_names:
+            if name not in self._old_names:
+                log.warning("config.name_deprecated", old=name.old, new=name.new, where=name.where)
+        self._old_names = read.old_names
         try:
             newest, template = self.rollout.newest, read.text.template()
             settings = self._effective_settings(newest.settings, read.settings)
@@ -224,7 +231,7 @@ class Edits:
         text, settings = self._sources.template_text(), self._read_settings()
         files = self._files_of(text)
         self._follow(files)
-        return _Read(text, settings, looks_of(files))
+        return _Read(text, settings, looks_of(files), self._sources.old_names(text))
 
     def _files_of(self, text: TemplateText) -> tuple[Path, ...]:
         return tuple(dict.fromkeys((*self._sources.edited, *text.files)))

@@ -11,11 +11,12 @@ from functools import partial
 from hashlib import blake2b
 from pathlib import Path
 
+from rosterd import compat
 from rosterd.config.settling import Look, Looks
 from rosterd.config.template import MAX_SOURCE, Part, Template, may_include
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE
-from rosterd.settings import Settings, load
+from rosterd.settings import Settings, load, old_names
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.file_stamp import stamp_of
 from rosterd.system.regular_file import read_regular, read_text
@@ -55,6 +56,12 @@ class Sources:
     def settings(self) -> Settings:
         """Read the settings. Raises `SettingsError` with all mistakes in them."""
         return load(self.settings_file)
+
+    def old_names(self, text: TemplateText) -> list[compat.OldName]:
+        """Return the deprecated names in the settings and in a template."""
+        files = {str(text.path): text.source} | {part.label: part.source for part in text.parts}
+        in_template = (name for label, source in files.items() for name in compat.old_names_in_template(source, label))
+        return [*old_names(self.settings_file), *in_template]
 
     def template(self) -> Template:
         """Read the template. Raises `TemplateError` with the name of a file that cannot be read."""

@@ -6,7 +6,7 @@ import contextlib
 
 from rosterd.config.blueprint import Blueprint
 from rosterd.config.files import TemplateText
-from rosterd.config.good_template import GoodTemplate
+from rosterd.config.good_template import GoodTemplate, check_state_dir
 from rosterd.config.renderer import Renderer
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
@@ -20,6 +20,7 @@ async def first_rollout(settings: Settings, text: TemplateText, renderer: Render
     Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
     the files reports what is wrong with it.
     """
+    check_state_dir(settings.proxy.state_dir)
     kept = GoodTemplate(settings.proxy.state_dir).read()
     if kept is None or (not text.error and text.template() == kept):  # as at each start without an edit
         return Rollout(await renderer.blueprint(settings, text.template()), None)

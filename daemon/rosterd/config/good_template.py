@@ -1,19 +1,21 @@
-"""The last good template, kept on disk for a start with a broken one.
+"""The state directory's format version, and the last good template, kept there for a start with a broken one.
 
-An adapter: it reads and writes the copy when its callers ask for it.
+Earlier releases read both after a rollback. A file that is newer or damaged is reported and never replaced.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-from hashlib import blake2b
+import re
 from pathlib import Path
 
 import structlog
 
-from rosterd.config.files import Unreadable, look_of, read_or_reason
+from rosterd import compat
 from rosterd.config.template import Part, Template
+from rosterd.errors import StateDirUnreadable
+from rosterd.system.regular_file import read_regular
 from rosterd.system.whole_file import PRIVATE, replace_file
 
 log = structlog.get_logger(__name__)
@@ -22,6 +24,22 @@ GOOD_TEMPLATE = "last-good.cfg.j2"
 
 _BUNDLE = "rosterd template with its included files"
 """The mark of a kept template with included files, which is JSON instead of the template's text."""
+
+_BUNDLE_START = re.compile(rf'\{{\s*"content": "{_BUNDLE}"')
+
+FORMAT_FILE = "format-version"
+"""Has the version of the state directory's layout. Version 1 is that of all releases so far, and needs no file."""
+
+
+def check_state_dir(state_dir: Path) -> None:
+    """Raise StateDirUnreadable if a later release has converted the directory."""
+    path = state_dir / FORMAT_FILE
+    try:
+        text = read_regular(path).decode(errors="replace").strip()
+    except OSError:  # whoever uses the directory reports why it cannot
+        return
+    if problem := compat.version_error(int(text) if re.fullmatch("[0-9]{1,9}", text) else text):
+        raise StateDirUnreadable(f"{path}: {problem}; or set proxy.state_dir to an empty directory")
 
 
 class GoodTemplate:
@@ -40,8 +58,8 @@ class GoodTemplate:
     def read(self) -> Template | None:
         """Return the template; None if there is none, or it cannot be read."""
         try:
-            source, parts = _unbundled(read_or_reason(self._path), str(self._path))
-        except Unreadable:
+            source, parts = _unbundled(read_regular(self._path), str(self._path))
+        except (OSError, ValueError):  # `keep` reports it
             return None
         return Template(str(self._path), source, parts)
 
@@ -51,7 +69,7 @@ class GoodTemplate:
             return
         try:
             await asyncio.to_thread(self._write, _bundled(template).encode())
-        except OSError as error:  # the next call tries again
+        except (OSError, ValueError) as error:  # the next call tries again
             if str(error) != self._error:
                 effect = f"{self._path}: the last good template cannot be kept: {error}"
                 log.warning("template.backup_failed", error=effect)
@@ -60,10 +78,15 @@ class GoodTemplate:
             self._kept, self._error = template, ""
 
     def _write(self, content: bytes) -> None:
-        """Replace the file in one step, unless it has this content."""
-        if look_of(self._path).content == blake2b(content, digest_size=16).digest():
+        """Replace the file in one step, unless it has this content. Raises ValueError if it is newer or damaged."""
+        try:
+            present = read_regular(self._path)
+        except OSError:
+            present = None
+        if present == content:
             self._path.chmod(PRIVATE.mode)
             return
+        _unbundled(present or b"", "")
         replace_file(self._path, content)  # the template may have secrets and few readers, so the copy is private
 
 
@@ -71,17 +94,23 @@ def _bundled(template: Template) -> str:
     if not template.parts:
         return template.source
     parts = {part.name: part.source for part in template.parts}
-    return json.dumps({"content": _BUNDLE, "template": template.source, "parts": parts}, indent=1) + "\n"
+    return json.dumps({"content": _BUNDLE, "version": 1, "template": template.source, "parts": parts}, indent=1) + "\n"
 
 
-def _unbundled(text: str, label: str) -> tuple[str, tuple[Part, ...]]:
-    """Return the template and its parts from a kept copy; a template without included files is kept as its text."""
+def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
+    """Return the template and its parts from a kept copy. Raises ValueError if it is newer or damaged."""
+    remedy = "remove the file, and rosterd writes a new one"
     try:
+        text = content.decode()
+        if not _BUNDLE_START.match(text):  # a template without included files is kept as its text
+            return text, ()
         found = json.loads(text)
-    except ValueError:
-        return text, ()
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"the file is damaged ({error}): {remedy}") from error
+    if problem := compat.version_error(found.get("version")):
+        raise ValueError(f"the file {problem}; or {remedy}")
     match found:
-        case {"content": content, "template": str(source), "parts": dict(parts)} if content == _BUNDLE:
+        case {"template": str(source), "parts": dict(parts)} if all(isinstance(each, str) for each in parts.values()):
             return source, tuple(Part(name, part, f"{label}:{name}") for name, part in sorted(parts.items()))
         case _:
-            return text, ()
+            raise ValueError(f"the file is damaged (it has no template with parts): {remedy}")

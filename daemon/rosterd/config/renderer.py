@@ -32,7 +32,7 @@ from rosterd.config.template_types import ServiceView, Variables, columns_of, wi
 from rosterd.config.template_variables import finished
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired
-from rosterd.settings import Settings, with_new_name
+from rosterd.settings import Settings
 from rosterd.system.apart import apart
 
 DEADLINE_S = 30.0
@@ -205,7 +205,7 @@ async def _exchange(connection: socket.socket, request: bytes, count: int, max_t
         raise _Ended(_INVALID_ANSWER)
     texts = [(await _read(connection, await _read_length(connection, max_bytes))).decode() for _ in range(expected)]
     if kind == MISTAKE:
-        raise TemplateError(with_new_name(texts[0]))
+        raise TemplateError(texts[0])
     return tuple(texts)
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
+from rosterd import compat
 from rosterd.config.host_routes import routes, wildcard_labels
 from rosterd.config.template import Template
 from rosterd.config.template_types import CheckView, ProxyView, ServiceView, TlsView, Variables
@@ -150,7 +151,7 @@ def _passes_on(structure: str, text: str) -> bool:
 
 def _proxy_view(proxy: ProxySettings) -> ProxyView:
     keys = (*type(proxy).model_fields, "server_state_file", "hosts_file", "counters_file")
-    return ProxyView(**{key: getattr(proxy, key) for key in keys})
+    return ProxyView(**compat.with_old_proxy_keys({key: getattr(proxy, key) for key in keys}))
 
 
 def _tls_view(tls: TlsSettings, proxy: ProxySettings) -> TlsView:

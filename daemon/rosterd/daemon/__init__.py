@@ -63,7 +63,7 @@ def run(settings_file: Path | None, child: RenderChild) -> None:
     """Run the daemon until SIGTERM or SIGINT. Raises RosterdError if it cannot start. The caller closes `child`."""
     settings = load_within(settings_file)
     process_id = secrets.token_hex(PROCESS_ID_BYTES)
-    history = EventBuffer(process_id)
+    history = EventBuffer(process_id, old_names=settings.log.event_names == "old")
     writer = LogWriter(sys.stderr.fileno())
     limit = EventLimit(time.monotonic)
     libraries = StdlibLogs(time.monotonic)

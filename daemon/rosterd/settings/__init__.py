@@ -9,8 +9,8 @@ Rules:
 - A relative path is relative to the working directory of the daemon.
 
 The parts: `values` (the kinds of value), a module for each section with its keys, such as `proxy_settings`, `sections`
-(all of them together), `renamed` (old names of keys), `mistakes` (the text of errors), `load` (file and
-environment), `changes` (old settings beside new ones).
+(all of them together), `mistakes` (the text of errors), `load` (file and environment, old names of keys), `changes`
+(old settings beside new ones).
 """
 
 from rosterd.settings.admin_settings import AdminSettings, LogSettings
@@ -23,12 +23,11 @@ from rosterd.settings.changes import (
     removed_services,
 )
 from rosterd.settings.hard_stops import earlier_stops, max_hard_stop_s
-from rosterd.settings.load import load, load_admin
+from rosterd.settings.load import load, load_admin, old_names
 from rosterd.settings.platform_variables import ignored_variables
 from rosterd.settings.policy_settings import PolicySettings
 from rosterd.settings.proxy_settings import ProxySettings
 from rosterd.settings.reload_settings import ReloadSettings
-from rosterd.settings.renamed import RENAMED, with_new_name
 from rosterd.settings.sections import Settings
 from rosterd.settings.serf_settings import SerfSettings
 from rosterd.settings.service_settings import CheckSettings, ServiceSettings
@@ -37,7 +36,6 @@ from rosterd.settings.values import WILDCARD, bind_endpoints, split_host_port
 
 __all__ = [
     "NEEDS_RESTART",
-    "RENAMED",
     "WILDCARD",
     "AdminSettings",
     "CheckSettings",
@@ -58,8 +56,8 @@ __all__ = [
     "load_admin",
     "max_hard_stop_s",
     "needs_restart",
+    "old_names",
     "removed_services",
     "split_host_port",
     "with_assignment",
-    "with_new_name",
 ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import tomllib
 from collections.abc import Iterator
@@ -10,13 +11,14 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from rosterd import compat
 from rosterd.errors import SettingsError
 from rosterd.paths import ENV_PREFIX, SETTINGS_VARIABLE
 from rosterd.settings.admin_settings import AdminSettings
 from rosterd.settings.mistakes import Mistakes, nearest_variable
 from rosterd.settings.platform_variables import is_of_platform
 from rosterd.settings.sections import Settings
-from rosterd.settings.variables import with_variables
+from rosterd.settings.variables import from_variables, overridden, variable_of
 from rosterd.system.regular_file import read_text
 
 
@@ -28,9 +30,16 @@ def load(path: Path | None) -> Settings:
     """
     problems = list(_unknown_variables())
     given: dict[str, Any] = {}
+    has_old_keys = False
     try:
-        given = {} if path is None else _read_toml(path)
-        settings = Settings.model_validate(with_variables(given, os.environ))
+        given = _read_toml(path)
+        # Each source is renamed on its own, so that a variable overrides the file whichever name either uses.
+        sources = copy.deepcopy(given), from_variables(os.environ)
+        for source in sources:
+            found, conflicts = compat.rename_settings(source)
+            has_old_keys |= bool(found)
+            problems += conflicts
+        settings = Settings.model_validate(overridden(*sources))
     except SettingsError as error:
         problems = [*error.problems, *problems]
     except ValidationError as error:
@@ -38,33 +47,57 @@ def load(path: Path | None) -> Settings:
         problems += [mistakes.sentence(problem["loc"], problem["msg"]) for problem in error.errors()]
     else:
         if not problems:
-            return settings
+            return _with_old_event_names(settings) if has_old_keys else settings
     raise SettingsError(tuple(problems))
+
+
+def old_names(path: Path | None) -> list[compat.OldName]:
+    """Return the old keys in a file and in the environment; none if `load` cannot read them."""
+    try:
+        in_file, _ = compat.rename_settings(_read_toml(path))
+        in_variables, _ = compat.rename_settings(from_variables(os.environ))
+    except SettingsError:
+        return []
+    found = [compat.OldName(old, new, str(path)) for old, new in in_file.items()]
+    for old, new in in_variables.items():
+        names = (variable_of(old), variable_of(new)) if variable_of(old) in os.environ else (old, new)
+        found.append(compat.OldName(*names, "environment"))
+    return found
+
+
+def _with_old_event_names(settings: Settings) -> Settings:
+    if settings.log.event_names != "auto":
+        return settings
+    return settings.model_copy(update={"log": settings.log.model_copy(update={"event_names": "old"})})
 
 
 def load_admin(path: Path | None) -> AdminSettings:
     """Read the section `admin` alone, whatever the mistakes in others; SettingsError if that section is invalid."""
-    given = {} if path is None else _read_toml(path)
     try:
-        admin = with_variables(given, os.environ).get("admin", {})
+        admin = overridden(_read_toml(path), from_variables(os.environ)).get("admin", {})
         return AdminSettings.model_validate(admin)
     except ValidationError as error:
         raise SettingsError((f"admin: {error}",)) from error
 
 
-def _read_toml(path: Path) -> dict[str, Any]:
+def _read_toml(path: Path | None) -> dict[str, Any]:
     """Return the keys of a file. An empty file is a mistake: `cp` leaves one when the disk is full."""
+    if path is None:
+        return {}
     try:
         text = read_text(path)
         if not text.strip():
             raise SettingsError((f"{path}: is empty; for a default of every key, write a comment into it",))
-        return tomllib.loads(text)
+        content = tomllib.loads(text)
     except OSError as error:
         raise SettingsError((f"{path}: cannot be read: {error.strerror}",)) from error
     except UnicodeDecodeError as error:
         raise SettingsError((f"{path}: is not UTF-8 (byte {error.start})",)) from error
     except (ValueError, RecursionError) as error:  # also for a number or a nesting that Python refuses
         raise SettingsError((f"{path}: is not TOML: {error}",)) from error
+    if problem := compat.version_error(content.pop("version", None)):
+        raise SettingsError((f"{path}: {problem}",))
+    return content
 
 
 def _unknown_variables() -> Iterator[str]:

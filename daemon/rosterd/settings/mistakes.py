@@ -10,8 +10,8 @@ from typing import Any, Final, get_args
 
 from pydantic import BaseModel
 
+from rosterd import compat
 from rosterd.paths import ENV_PREFIX
-from rosterd.settings.renamed import RENAMED
 from rosterd.settings.sections import Settings
 
 Location = tuple[int | str, ...]
@@ -37,13 +37,10 @@ class Mistakes:
 
     def sentence(self, location: Location, message: str) -> str:
         """Return the sentence for one mistake that pydantic has found; it begins with the key."""
+        location = self._as_given(location)
         key = _written(location)
         text = message.removeprefix("Value error, ")
-        old = ".".join(part for part in location if isinstance(part, str))
-        if text == _EXTRA and old in RENAMED:
-            new = RENAMED[old]
-            text = f"was renamed, write {new}{self._new_variable(location, new)}"
-        elif text == _EXTRA:
+        if text == _EXTRA:
             text = f"{_WORDS[_EXTRA]}{self._nearest(location)}"
         elif text.startswith(_SECTION):
             text = "it is a section of keys"
@@ -53,6 +50,16 @@ class Mistakes:
             text = _WORDS.get(text, text)
         places = ", ".join(self._places(location))
         return f"{key}{places and f' ({places})'}: {text}" if key else text
+
+    def _as_given(self, location: Location) -> Location:
+        """Return the location under the key's old name, if that is where its value came from."""
+        for old, new in compat.SETTINGS.items():
+            if new == _dotted(location) and not self._is_variable(location):
+                section, key = old.split(".")
+                given = (section, *location[1:-1], key)
+                if self._is_variable(given) or _contains(self.content, given):
+                    return given
+        return location
 
     def _places(self, location: Location) -> Iterator[str]:
         """Yield the variables and the file that have a key, or keys of a section; a variable replaces a file's key."""

@@ -13,13 +13,14 @@ from rosterd.paths import ENV_PREFIX
 from rosterd.settings.sections import Settings
 
 
-def with_variables(content: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:
-    """Return the content of a settings file with the values that variables give; these override those of the file.
+def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings that variables give, in the form of a parsed settings file.
 
     Raises:
         SettingsError: with each variable of a list, a table or a section that is not JSON.
     """
-    merged, problems = dict(content), []
+    merged: dict[str, Any] = {}
+    problems = []
     for variable, text in sorted(variables.items()):  # a section as a whole precedes its keys
         section, _, key = variable.lower().removeprefix(ENV_PREFIX.lower()).partition("__")
         if not variable.upper().startswith(ENV_PREFIX) or section not in Settings.model_fields:
@@ -29,12 +30,24 @@ def with_variables(content: Mapping[str, Any], variables: Mapping[str, str]) -> 
         except ValueError:
             problems.append(f"{variable}: is not JSON, in which lists, tables and sections are given")
             continue
-        given = {key: value} if key else value
-        before = merged.get(section)
-        merged[section] = before | given if isinstance(before, dict) and isinstance(given, dict) else given
+        merged = overridden(merged, {section: {key: value} if key else value})
     if problems:
         raise SettingsError(tuple(problems))
     return merged
+
+
+def overridden(content: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Return settings in which the keys of `overrides` replace those of `content`."""
+    merged = dict(content)
+    for section, given in overrides.items():
+        before = merged.get(section)
+        merged[section] = before | given if isinstance(before, dict) and isinstance(given, dict) else given
+    return merged
+
+
+def variable_of(key: str) -> str:
+    """Return the name of the variable of `section.key`."""
+    return f"{ENV_PREFIX}{key.replace('.', '__').upper()}"
 
 
 def _is_json(section: str, key: str) -> bool:

@@ -20,6 +20,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, MutableMapping
 from typing import Any
 
+from rosterd import compat
 from rosterd.telemetry.event_limit import subject_of
 
 Json = dict[str, Any]
@@ -39,10 +40,11 @@ _NUMBER = re.compile(r"[0-9]{1,18}")
 class EventBuffer:
     """Events in order, the newest last. Not thread-safe: it belongs to one event loop."""
 
-    def __init__(self, process: str, most: int = MAX_EVENTS) -> None:
+    def __init__(self, process: str, most: int = MAX_EVENTS, *, old_names: bool = False) -> None:
         """Keep at most `most` events; `process` distinguishes the ids of this process from those of others."""
         self._process = process
         self._most = most
+        self._old_names = old_names
         self._events: dict[int, Json] = {}
         self._subjects: dict[int, str] = {}
         self._per_subject: Counter[str] = Counter()
@@ -51,7 +53,7 @@ class EventBuffer:
         self._is_over = False
 
     def record(self, _logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-        """Keep an event and return it unchanged; a processor of structlog."""
+        """Keep an event and return it as it is published; a processor of structlog."""
         self._count += 1
         kept = {"id": f"{self._process}-{self._count}", **{key: _bounded(value) for key, value in event.items()}}
         error = event.get("exc_info")
@@ -65,7 +67,11 @@ class EventBuffer:
         if len(self._events) > self._most:
             self._forget(self._number_to_drop())
         self._wake()
-        return event
+        return self.published(event)
+
+    def published(self, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+        """Return an event as the log and the API have it; the buffer itself has current names only."""
+        return compat.published_event(event, old_name=self._old_names)
 
     @property
     def count(self) -> int:

@@ -10,6 +10,7 @@ from rosterd.api.volatile import volatile_fields, without_volatile
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
 from tests.support.answers import members_answer, status_answer
 from tests.support.reports import TRAFFIC, at_work
+from tools.openapi import without_old_fields
 
 BUSIER = Reading(
     104.5, Traffic({"nodes": Figures(9, 6, 42, 5, "", 104)}, {("nodes", "web-1"): Figures(8, 3, 41, 4, "L7OK", 70)}), ""
@@ -25,7 +26,7 @@ def test_status_is_the_same_after_a_while_with_other_traffic() -> None:
 
 
 def test_members_are_the_same_after_a_while() -> None:
-    before, after = members_answer(at_work()), members_answer(replace(at_work(), now=105.0))
+    before, after = without_old_fields([members_answer(at_work()), members_answer(replace(at_work(), now=105.0))])
     assert before != after
     assert without_volatile(before, Members) == without_volatile(after, Members)
 

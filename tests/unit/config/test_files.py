@@ -109,15 +109,34 @@ def test_equal_template_is_not_written_again(sources: Sources, state_dir: Path) 
     assert kept.read_text(encoding="utf-8") == "defaults\n"
 
 
-@pytest.mark.parametrize("content", [b"\xfe", b"\xff"])
-def test_damaged_copy_of_the_template_is_ignored(sources: Sources, state_dir: Path, content: bytes) -> None:
-    """The next proven template replaces it."""
+BUNDLE = b'{"content": "rosterd template with its included files", '
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"\xff", "is damaged"),
+        (BUNDLE + b'"templ', "is damaged"),
+        (BUNDLE + b'"template": "x", "parts": {"a": 1}}', "is damaged"),
+        (BUNDLE + b'"version": 2}', "has format version 2"),
+    ],
+)
+def test_damaged_or_newer_copy_is_reported_and_untouched(
+    sources: Sources, state_dir: Path, content: bytes, cause: str
+) -> None:
+    """A new copy is kept once the file is removed."""
     asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
     (kept,) = state_dir.iterdir()
     kept.write_bytes(content)
-    assert GoodTemplate(state_dir).read() is None
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
-    assert GoodTemplate(state_dir).read() == compile_template("global\n", str(kept))
+    good = GoodTemplate(state_dir)
+    assert good.read() is None
+    with capture_logs() as logs:
+        asyncio.run(good.keep(sources.template()))
+    assert [cause in line["error"] for line in logs] == [True]
+    assert kept.read_bytes() == content
+    kept.unlink()
+    asyncio.run(good.keep(sources.template()))
+    assert good.read() == compile_template("global\n", str(kept))
 
 
 def test_kept_template_that_looks_like_json_is_read_as_its_text(state_dir: Path) -> None:

@@ -46,7 +46,6 @@ def renderer() -> Iterator[Renderer]:
         ("{{ proxy.__class__ }}", "rendered in a sandbox"),
         ("{{ ''|attr('__class__') }}", "rendered in a sandbox"),
         ("{{ lipsum(10) }}", "'lipsum' is undefined"),
-        ("{{ proxy.retry }}", "proxy has no attribute 'retry': the key was renamed, write proxy.retry_on"),  # old name
         ("{{ cycler() }}", "at least one item has to be provided"),
         ("{{ " + "9" * 5000 + " }}", "digits"),
     ],

@@ -1,65 +1,104 @@
-"""Old names of keys are errors that contain the new names."""
+"""Old keys work as the current ones do, and the settings file has a format version."""
 
-from __future__ import annotations
+import json
 
 import pytest
 
-from rosterd.settings import (
-    RENAMED,
-    ServiceSettings,
-    Settings,
-    with_new_name,
-)
-from tests.support.settings_files import Set, Write, problems_of
+from rosterd.compat import SETTINGS, OldName
+from rosterd.settings import load, old_names
+from rosterd.settings.variables import variable_of
+from tests.support.settings_files import messages_of, problems_of
+
+VALUES = {
+    "proxy.error_503_file": "/srv/503.http",
+    "proxy.retry_on": "none",
+    "proxy.apply_mode": "reload",
+    "tls.certificates": "/srv/tls",
+    "reload.max_old_workers": 7,
+    "policy.max_hold_s": 170,
+    "services.min_servers": 7,
+    "reload.debounce_s": 0.17,
+    "reload.file_debounce_s": 0.17,
+}
+"""Values that are valid and no default, where that of `value_of` is not."""
 
 
-def settings_with(key: str) -> str:
-    """Return the text of a settings file in which this key has a value."""
+def value_of(key):
+    return VALUES.get(key, 0.37 if key.endswith(("_ratio", "spread_s")) else 17)
+
+
+def text_of(key, value):
     section, _, name = key.partition(".")
     header = "[[services]]\nname = 'web'" if section == "services" else f"[{section}]"
-    return f"{header}\n{name} = 1\n"
+    return f"{header}\n{name} = {json.dumps(value)}\n"
 
 
-def keys_of_sections() -> frozenset[str]:
-    """Return every key of the settings, as `section.key`."""
-    defaults = Settings()
-    sections = {name: type(getattr(defaults, name)) for name in Settings.model_fields if name != "services"}
-    sections["services"] = ServiceSettings
-    return frozenset(f"{section}.{key}" for section, model in sections.items() for key in model.model_fields)
+def without_log(settings):
+    return settings.model_dump(exclude={"log"})
 
 
-@pytest.mark.parametrize(("old", "new"), RENAMED.items())
-def test_old_name_is_no_key_and_the_new_name_is_one(old: str, new: str) -> None:
-    assert old not in keys_of_sections()
-    assert new in keys_of_sections()
+@pytest.mark.parametrize(("old", "new"), SETTINGS.items())
+def test_old_key_in_a_file_sets_the_current_one(write, old, new):
+    expected = load(write(text_of(new, value_of(new))))
+    file = write(text_of(old, value_of(new)))
+    assert without_log(load(file)) == without_log(expected) != without_log(load(None))
+    assert old_names(file) == [OldName(old, new, str(file))]
 
 
-@pytest.mark.parametrize(("old", "new"), RENAMED.items())
-def test_old_name_in_a_file_is_an_error_that_names_the_new_one(write: Write, old: str, new: str) -> None:
-    place = old.replace("services.", "services[0].")
-    assert problems_of(write(settings_with(old))) == [f"{place}: was renamed, write {new}"]
+@pytest.mark.parametrize(("old", "new"), [row for row in SETTINGS.items() if not row[0].startswith("services.")])
+def test_old_variable_sets_the_current_key(write, set_variable, old, new):
+    expected = load(write(text_of(new, value_of(new))))
+    set_variable(variable_of(old), str(value_of(new)))
+    assert without_log(load(None)) == without_log(expected)
+    assert old_names(None) == [OldName(variable_of(old), variable_of(new), "environment")]
 
 
-@pytest.mark.parametrize(("old", "new"), [row for row in RENAMED.items() if not row[0].startswith("services.")])
-def test_old_name_in_a_variable_is_an_error_that_names_the_new_one(set_variable: Set, old: str, new: str) -> None:
-    variable, renamed = (f"ROSTERD_{key.replace('.', '__').upper()}" for key in (old, new))
-    set_variable(variable, "1")
-    assert problems_of(None) == [f"{old} ({variable}): was renamed, write {new} ({renamed})"]
+def test_old_key_of_several_services_gives_one_warning(set_variable):
+    services = [{"name": "a", "least_servers": 2}, {"name": "b", "hosts": ["b.example"], "least_servers": 3}]
+    set_variable("ROSTERD_SERVICES", json.dumps(services))
+    assert [each.min_servers for each in load(None).services] == [2, 3]
+    assert old_names(None) == [OldName("services.least_servers", "services.min_servers", "environment")]
 
 
-def test_old_name_of_a_key_of_services_in_json_is_an_error_that_names_the_new_one(set_variable: Set) -> None:
-    set_variable("ROSTERD_SERVICES", '[{"name": "web", "least_servers": 1}]')
-    assert problems_of(None) == [
-        "services[0].least_servers (ROSTERD_SERVICES): was renamed, write services.min_servers"
-    ]
+def test_both_names_need_the_same_value(write, set_variable):
+    assert load(write("[policy]\nstale_limit_s = 40\nstale_after_s = 40.0\n")).policy.stale_after_s == 40
+    (in_file,) = messages_of(write("[policy]\nstale_limit_s = 40\nstale_after_s = 50\n"))
+    assert "policy.stale_limit_s and policy.stale_after_s" in in_file
+    set_variable("ROSTERD_POLICY__STALE_LIMIT_S", "40")
+    set_variable("ROSTERD_POLICY__STALE_AFTER_S", "50")
+    assert messages_of(None) == [in_file]
 
 
-@pytest.mark.parametrize(("old", "new"), [row for row in RENAMED.items() if row[0].startswith("proxy.")])
-def test_old_name_in_a_template_is_an_error_that_names_the_new_one(old: str, new: str) -> None:
-    error = f"t.j2:7: proxy has no attribute '{old.removeprefix('proxy.')}'"
-    assert with_new_name(error) == f"{error}: the key was renamed, write {new}"
+@pytest.mark.parametrize(("key", "variable"), [("stale_limit_s", "STALE_AFTER_S"), ("stale_after_s", "STALE_LIMIT_S")])
+def test_variable_overrides_the_file_under_either_name(write, set_variable, key, variable):
+    set_variable(f"ROSTERD_POLICY__{variable}", "50")
+    assert load(write(f"[policy]\n{key} = 40\n")).policy.stale_after_s == 50
 
 
-@pytest.mark.parametrize("error", ["t.j2:1: proxy has no attribute 'quiet_s'", "t.j2:1: 'retry' is undefined"])
-def test_other_error_of_a_template_stays_as_it_is(error: str) -> None:
-    assert with_new_name(error) == error
+def test_error_names_the_key_as_it_was_given(write, set_variable):
+    (problem,) = problems_of(write("[[services]]\nname = 'web'\nleast_servers = -1\n"))
+    assert problem.startswith("services[0].least_servers: ")
+    set_variable("ROSTERD_RELOAD__QUIET_S", "soon")
+    (problem,) = problems_of(None)
+    assert problem.startswith("reload.quiet_s (ROSTERD_RELOAD__QUIET_S): ")
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("[proxy]\nretry = 'all'\n", "old"),
+        ("[proxy]\nretry_on = 'all'\n", "auto"),
+        ("[proxy]\nretry = 'all'\n[log]\nevent_names = 'current'\n", "current"),
+        ("[log]\nevent_names = 'old'\n", "old"),
+    ],
+)
+def test_old_key_selects_old_event_names_unless_the_settings_choose(write, text, names):
+    assert load(write(text)).log.event_names == names
+
+
+def test_format_version_is_optional_and_a_newer_one_is_refused(write):
+    assert load(write("version = 1\n")) == load(None)
+    (newer,) = messages_of(write("version = 2\n[a_later_section]\n"))
+    assert "has format version 2" in newer
+    (damaged,) = messages_of(write("version = 'one'\n"))
+    assert "'one'" in damaged

@@ -20,6 +20,7 @@ def override(settings: SettingsFile = None, reason: Reason = "") -> int:
     return code
 
 
-def release() -> None:
-    """Name the new name of this command."""
-    raise typer.BadParameter("`guard release` was renamed: run `rosterd guard override`")
+def release(settings: SettingsFile = None, reason: Reason = "") -> int:
+    """The deprecated name of `rosterd guard override`."""
+    typer.echo("rosterd: warning: `guard release` is deprecated: run `rosterd guard override`", err=True)
+    return override(settings, reason)
