@@ -1,6 +1,6 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test unit simulate examples packaging e2e faults browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
+.PHONY: help setup demo test unit simulate examples packaging e2e faults apps browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -47,6 +47,10 @@ e2e: ## Test the cluster in containers (E="-k logs" for some); installs and star
 faults: ## Break everything around a balancer, and fuzz what it reads (F="-k disk" for some); some parts need root
 	@compose/setup faults
 	@.venv/bin/python -m pytest tests/faults tests/fuzz -n 6 --dist loadfile $(F)
+
+apps: ## Run Django, Flask, FastAPI, Node, websockets and nginx behind the shipped settings, beside a plain HAProxy (A="-k flask" for some)
+	@compose/setup apps
+	@.venv/bin/python -m pytest tests/apps -n 4 --dist worksteal $(A)
 
 monitoring: ## Hold metrics, alert rules and dashboard against what answers, with promtool; installs Debian's prometheus
 	@compose/setup monitoring

@@ -134,7 +134,7 @@ def test_unknown_level_is_wrong_usage(tmp_path: Path) -> None:
     result = run(tree, "everything")
     assert (result.returncode, result.stderr) == (
         2,
-        "usage: compose/setup [demo|test|bench|mutants|e2e|faults|browser|monitoring|matrix|deb|machines|fresh]\n",
+        "usage: compose/setup [demo|test|bench|mutants|e2e|faults|apps|browser|monitoring|matrix|deb|machines|fresh]\n",
     )
     assert not (tree / ".venv").exists()
 
