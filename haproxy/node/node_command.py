@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING
 
 from haproxy.node.agent_settings import GOSSIP_PORT, AgentSettingsError, keys_of, read_settings
 from haproxy.node.endpoints import join_endpoint, split_endpoint
-from haproxy.node.join_token import Token, TokenError, decode, encode
+from haproxy.node.join_token import Token, TokenError, encode, read
 from haproxy.node.membership import (
     BALANCER,
     KEYRING,
@@ -308,15 +308,14 @@ def _own_key() -> str:
 def _read_token(source: str) -> Token:
     """Read the token from standard input (`-`) or a file (`@FILE`)."""
     if source == "-":
-        text = sys.stdin.readline()
-    elif source.startswith("@"):
-        text = Path(source[1:]).read_text(encoding="utf-8")
-    else:
-        raise NotDoneError(
-            "every user of this machine can read a command line: give - or @FILE instead of the token, and the token "
-            "on standard input or in the file"
-        )
-    return decode(text, time.time())
+        return read(sys.stdin.buffer, time.time())
+    if source.startswith("@"):
+        with Path(source[1:]).open("rb") as file:
+            return read(file, time.time())
+    raise NotDoneError(
+        "every user of this machine can read a command line: give - or @FILE instead of the token, and the token "
+        "on standard input or in the file"
+    )
 
 
 def _write(files: Iterable[File]) -> None:

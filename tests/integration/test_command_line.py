@@ -630,4 +630,5 @@ class TestBesideDaemon:
         """A daemon without members is no error."""
         with answering(node.listen, lambda: replace(EARLY, table=EMPTY)):
             result = node.runs("members", "--json")
-        assert (result.exit_code, json.loads(result.stdout)) == (0, {"members": [], "page": {"total": 0, "next": None}})
+        empty = {"format": 1, "members": [], "page": {"total": 0, "next": None}}
+        assert (result.exit_code, json.loads(result.stdout)) == (0, empty)

@@ -32,4 +32,4 @@ def members_answer(report: Report) -> dict[str, Any]:
     """Return all members."""
     page, entries = members.page_of(overview_of(report), EVERYTHING), report.table.entries
     rows = [json.loads(members.text_of(entries[name], report, {})) for name in page.groups[""]]
-    return {"members": rows, "page": members.page_answer(page)}
+    return {"members": rows, "page": members.page_answer(page), "format": 1}

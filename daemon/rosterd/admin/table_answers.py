@@ -27,7 +27,7 @@ from rosterd.admin.gauges import OldWorkers
 from rosterd.admin.http.conditional_get import Tagged, tag_of
 from rosterd.admin.insight import Insight
 from rosterd.admin.overviews import Overviews
-from rosterd.api import members, schema, server_rows, status
+from rosterd.api import member_records, members, schema, server_rows, status
 from rosterd.api.overview import HEALTHY, UNHEALTHY, Overview
 from rosterd.api.selection import EVERYTHING, Cut, Selection
 from rosterd.api.volatile import without_volatile
@@ -143,7 +143,8 @@ class MemberTable:
         if len(self._kept) > 2 * len(entries):
             self._kept.clear()  # most of them are gone
         texts = await in_slices(members.text_of(entries[name], report, self._kept) for name in page.groups[""])
-        body = _with_list({"page": members.page_answer(page)}, "members", texts).encode()
+        head = {"format": member_records.FORMAT, "page": members.page_answer(page)}
+        body = _with_list(head, "members", texts).encode()
         return Tagged(body, self._tag(overview, selection))
 
     def _tag(self, overview: Overview, selection: Selection) -> ETag:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Self
+from typing import Annotated, Self
 
 from pydantic import model_validator
 
@@ -18,7 +18,7 @@ from rosterd.settings.serf_settings import SerfSettings
 from rosterd.settings.service_settings import ServiceSettings
 from rosterd.settings.shares import SHARE_SETTINGS
 from rosterd.settings.tls_settings import TlsSettings
-from rosterd.settings.values import bind_endpoints
+from rosterd.settings.values import FewServices, bind_endpoints
 
 
 class Settings(Section):
@@ -31,7 +31,7 @@ class Settings(Section):
     policy: PolicySettings = PolicySettings()
     admin: AdminSettings = AdminSettings()
     log: LogSettings = LogSettings()
-    services: tuple[ServiceSettings, ...] = (ServiceSettings(name="nodes"),)
+    services: Annotated[tuple[ServiceSettings, ...], FewServices] = (ServiceSettings(name="nodes"),)
 
     @property
     def client_binds(self) -> str:

@@ -317,6 +317,7 @@ class TestMembers:
                 },
             ],
             "page": {"total": 3, "next": None},
+            "format": 1,
         }
 
 
@@ -440,7 +441,7 @@ class TestRecordsOf:
             (row(status=None), "status should be text"),
             (row(tags=None), "tags should be an object"),
             (row(tags=["role"]), "tags should be an object"),
-            (row(tags={"port": 80}), "port should be text"),
+            (row(tags={"port": True}), "port should be text"),
         ],
     )
     def test_invalid_member_is_an_error(self, text: str, words: str) -> None:

@@ -50,3 +50,5 @@ class Members(TypedDict):
     """Members, ordered by name; only those that the request selects."""
     page: Page
     """Which part of the members is listed."""
+    format: int
+    """Version of this document as a file for `rosterd render --members`; a file without the field has version 1."""
