@@ -140,7 +140,7 @@ class Agent:
         await self._ask(requests.force_leave_and_prune(name), Accepted)
 
     async def set_tags(self, tags: Mapping[str, str], *, delete: Sequence[str] = ()) -> None:
-        """Set tags of the agent's own member, and delete others; all together have room for 512 bytes."""
+        """Set tags of the agent's own member, and delete others; Serf allows 512 bytes after encoding."""
         await self._ask(requests.tags(tags, delete), Accepted)
 
     # --- events and queries -------------------------------------------------------------------------------------

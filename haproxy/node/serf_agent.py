@@ -31,13 +31,13 @@ from typing import TYPE_CHECKING, TypeAlias
 from haproxy.node import log_relay, state_handler
 from haproxy.node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from haproxy.node.endpoints import join_endpoint, split_endpoint
+from haproxy.node.tags import MAX_BYTES, encoded_size, fitting
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     Resolve: TypeAlias = Callable[[str], Sequence[str]]
 
-MOST_TAG_BYTES = 512
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
 EXIT_SETTINGS = 2
@@ -83,12 +83,15 @@ def agent_tags(settings: AgentSettings, remembered: Mapping[str, str]) -> dict[s
     Raises:
         AgentSettingsError: the tags are longer than Serf's limit.
     """
-    tags = {**dict(settings.tags), **remembered, "node": settings.node, "role": settings.role}
+    fixed = {"node": settings.node, "role": settings.role}
     if settings.port is not None:
-        tags["port"] = str(settings.port)
-    size = sum(len(key.encode()) + len(value.encode()) for key, value in tags.items())
-    if size > MOST_TAG_BYTES:
-        raise AgentSettingsError([f"SERF_TAGS: all tags together have {size} bytes, more than {MOST_TAG_BYTES}"])
+        fixed["port"] = str(settings.port)
+    if (size := encoded_size(dict(settings.tags) | fixed)) > MAX_BYTES:
+        raise AgentSettingsError([f"SERF_TAGS: all tags together have {size} bytes encoded, more than {MAX_BYTES}"])
+    wanted = {**dict(settings.tags), **remembered, **fixed}
+    tags = fitting(wanted)
+    for key in wanted.keys() - tags.keys():
+        sys.stderr.write(f"serf agent: dropped the tag {key}, since Serf allows {MAX_BYTES} bytes for all tags\n")
     return tags
 
 

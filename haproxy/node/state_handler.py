@@ -50,7 +50,9 @@ OK = "ok"
 LONGEST_S = 10.0
 """The agent itself needs up to 5 s to send the change to other members."""
 
-LONGEST_PAYLOAD = 512
+LONGEST_PAYLOAD = 1024
+"""Serf's limit for a whole query, so no name of a service is cut."""
+
 LONGEST_ANSWER = 500
 
 

@@ -172,6 +172,11 @@ def test_tag_of_an_operator_is_kept_after_a_restart_of_the_agent(environ: dict[s
     }
 
 
+def test_tag_that_serf_has_refused_does_not_prevent_the_next_start(environ: dict[str, str]) -> None:
+    tags = agent_tags(read_settings(environ), {"state": "drain", "big": "x" * 500})
+    assert ("big" in tags, tags["state"]) == (False, "drain")
+
+
 def test_too_many_tags_are_refused(environ: dict[str, str]) -> None:
     """Serf allows 512 bytes of tags. Otherwise the agent would end with an error."""
     environ["SERF_TAGS"] = "big=" + "x" * 500
