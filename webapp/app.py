@@ -5,8 +5,7 @@
 - `POST /delay {"delay": ms}` slows every later answer of this node, 0 to 10,000 ms. The body has the content type
   `application/json`, which a form of another site cannot send. The request comes from one of the settings' networks:
   its peer does, and so does the client that the balancer in front names in `X-Forwarded-For`.
-- `HEAD /` is HAProxy's health check, without session and delay. With the delay, the check of a slow node would time
-  out, although the node works.
+- `HEAD /` answers without session and delay, for a health check with a short timeout.
 
 Rules: nothing blocks the event loop. The delay is the only state, and belongs to one `create_app`. Each refusal is JSON
 that names the wrong key. A client that disconnects is one line in the log.
@@ -73,7 +72,7 @@ class DelayRefused(ValueError):
 
 
 class SlowDown:
-    """ASGI middleware that waits before all answers except those to health checks."""
+    """ASGI middleware that waits before all answers except those to HEAD."""
 
     def __init__(self, app: ASGIApp, pace: Pace, sleep: Sleep) -> None:
         self._app = app

@@ -38,7 +38,6 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.model.running import UNREACHABLE
 from rosterd.proxy.config_text.server_lines import ServerLines
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected, Result, is_word, lines_of
 from rosterd.proxy.runtime_api.replies import observation_of
@@ -292,13 +291,13 @@ async def test_server_is_up_while_its_failing_check_is_ignored(failing: Subject)
 
     async def is_down() -> bool:
         found = await server_of(failing)
-        return found is not None and not found.up and found.check_failure in UNREACHABLE
+        return found is not None and not found.up and found.check_failure.is_unreachable
 
     await eventually(is_down)
     assert await results_of(failing, ignored) == [Done()]
     found = await server_of(failing)
     assert found is not None
-    assert (found.up, found.check_off, found.check_failure in UNREACHABLE) == (True, True, True)
+    assert (found.up, found.check_off, found.check_failure.is_unreachable) == (True, True, True)
     assert SomeServers.of(await observe(runtime_of(failing)), [], [ignored]) is None
     assert await results_of(failing, EnableChecks("nodes", "web")) == [Done()]
     await eventually(is_down)

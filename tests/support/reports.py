@@ -14,6 +14,7 @@ from rosterd.proxy.runtime_api.old_sessions import OldWorker, Session
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
 from rosterd.reconcile.planning.next_plan import Planned
 from rosterd.reconcile.report import LastReload, Report
+from rosterd.reconcile.state.health import NO_DETAILS
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record, table_of
 
@@ -42,6 +43,7 @@ EARLY = Report(
     running=None,
     runs=None,
     health={},
+    check_details=NO_DETAILS,
     health_score=0,
     own_address=None,
     encrypted=None,

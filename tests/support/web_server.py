@@ -131,7 +131,7 @@ class _Handler:
         if path.startswith(b"/fail/"):
             self._fails_some = path.endswith(b"some")
         status = self._check_status if path == b"/check" else "200 OK"
-        if path == b"/" and not head.startswith(b"HEAD "):
+        if path == b"/" and not head.startswith(b"HEAD ") and b"rosterd-health-check" not in head:
             self._requests += 1
             status = "500 Broken" if self._fails_some and self._requests % 3 == 0 else status
         body = str(self._deaths).encode() if path == b"/deaths" else head

@@ -18,7 +18,7 @@ from rosterd.model import AdminState, Backend, RunningServer, Server, ServerKey
 from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.state.health import Health, why_down
+from rosterd.reconcile.state.health import Health
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 """The states of servers."""
@@ -51,7 +51,7 @@ class ServerRow(NamedTuple):
         return f"{self.fixed.text}, {_json_of(self.changing)}"
 
 
-_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None]
+_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str]
 """What the fixed part of a row was made from."""
 
 _NO_FIGURES = (None,) * 5
@@ -75,7 +75,8 @@ def server_rows(
         kept_for_s = _kept_for_s(report, hold, seen) if hold else None
         health_age_s = _health_age_s(report.health.get(key), now, traffic) if seen else None
         changing = (*(traffic[:5] if traffic else _NO_FIGURES), kept_for_s, health_age_s)
-        sources, before = (server, seen, hold), kept.get(key)
+        reason = report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else ""
+        sources, before = (server, seen, hold, reason), kept.get(key)
         if before is None or before[0] != sources:
             fields = {name: value for name, value in _server(sources, changing).items() if name not in CHANGING}
             before = kept[key] = sources, Fixed(fields, _json(fields).removesuffix("}"))
@@ -83,7 +84,7 @@ def server_rows(
 
 
 def _server(sources: _Sources, changing: Changing) -> schema.Server:
-    server, seen, hold = sources
+    server, seen, hold, down_reason = sources
     is_up = None if seen is None or seen.is_untried else seen.up
     sessions, queue, rate, errors, check, kept_for_s, health_age_s = changing
     return {
@@ -105,7 +106,7 @@ def _server(sources: _Sources, changing: Changing) -> schema.Server:
         "rate_per_s": rate,
         "errors": errors,
         "check": check,
-        "down_reason": why_down(seen) if seen and is_up is False else "",
+        "down_reason": down_reason,
         "health_age_s": health_age_s,
     }
 

@@ -113,6 +113,8 @@ def _service(service: Json, max_servers: int, hidden: Container[Mood], search: S
     words = [f"{states.get('up', 0)} of {counted(total, 'server')} up"]
     if service.get("sessions") is not None:
         words += [counted(service["sessions"], "session"), f"{service['rate_per_s']}/s"]
+    if service.get("waiting"):
+        words.append(f"{service['waiting']} waiting for a server")
     if service.get("queue"):
         words.append(f"{service['queue']} queued")
     if service.get("errors"):

@@ -9,6 +9,7 @@ from rosterd.api import schema
 from rosterd.api.overview import Overview
 from rosterd.api.schema.shares import Ejected, Zone
 from rosterd.model import Backend, RunningServer
+from rosterd.model.running import WAIT_SERVER
 from rosterd.policy.outliers import Outliers
 from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.report import Report, min_serving
@@ -53,7 +54,8 @@ class _Known:
             leaving.setdefault(service, []).append((name, since))
         own: dict[str, list[str]] = {}
         for service, name in sorted(report.template_servers):
-            own.setdefault(service, []).append(name)
+            if name != WAIT_SERVER:
+                own.setdefault(service, []).append(name)
         default = next((each for each in report.services if each.mode == "http"), None)
         return cls({each.name: each for each in report.services}, default, leaving, own)
 
@@ -79,11 +81,18 @@ def _service(
         "zone": _zone(report, service),
         "ejected": _ejected(report, service),
         "checks_ignored": len(report.panic_modes[service].forced) if service in report.panic_modes else 0,
+        "waiting": _waiting(reading, service, serving),
         "servers": [],
         "leaving": _leaving(report, reading, service, known.leaving.get(service, ())),
         "template_servers": _template_servers(report, reading, service, known.template_servers.get(service, ())),
         **_traffic(reading.of_service(service)),
     }
+
+
+def _waiting(reading: Reading, service: str, serving: int | None) -> int:
+    """Return the requests behind the backup server; once a server is back, these are being served."""
+    figures = reading.of_server(service, WAIT_SERVER)
+    return figures.sessions if figures and not serving else 0
 
 
 def _zone(report: Report, service: str) -> Zone | None:

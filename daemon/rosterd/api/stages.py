@@ -14,7 +14,6 @@ from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer,
 from rosterd.policy import Decision
 from rosterd.policy.ports import Ports
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.state.health import why_down
 from rosterd.settings import ServiceSettings
 
 START = "start its Serf agent, or have the agent join the cluster"
@@ -221,13 +220,13 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
         text = "ignored, since too few servers pass theirs"
         yield _holds("check", text, setting="services.panic_ratio", service=service)
     else:
-        yield _check(service, seen)
+        yield _check(report, service, seen)
 
 
-def _check(service: str, seen: RunningServer) -> Stage:
+def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.checked:
         return _fails("check", "its first health check has not ended", setting="services.check", service=service)
     if not seen.up:
-        remedy = "ask the server what the check asks (services.check)"
-        return _fails("check", why_down(seen), remedy=remedy, setting="services.check", service=service)
+        remedy = "send the server the same request; if it is healthy, set path, host, port or status in services.check"
+        return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _holds("check", "passes", setting="services.check", service=service)

@@ -27,9 +27,10 @@ from rosterd.policy import Own, TemplateServers
 from rosterd.policy.ports import Ports
 from rosterd.policy.zones import with_own_weights
 from rosterd.proxy.config_text.check_factors import with_factors
-from rosterd.proxy.config_text.contents import frame_digest, read_contents
+from rosterd.proxy.config_text.contents import check_requests, frame_digest, read_contents
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings.effective import effective_service
 
 JOINT = "-"
 """The separator of the two digests in a structure: the digest of the blueprint, and that of the text's frame."""
@@ -55,6 +56,10 @@ class Blueprint:
     binds: frozenset[Endpoint] = field(compare=False)
     template_servers: TemplateServers = field(compare=False)
     tracked_services: Mapping[str, str] = field(compare=False)
+    services: tuple[ServiceSettings, ...] = field(compare=False, repr=False)
+    """The services with their effective values."""
+    check_requests: Mapping[str, str] = field(compare=False)
+    """The request of each HTTP check as the template writes it, by section."""
     broken_rules: tuple[str, ...] = field(compare=False)
     """A sentence for each rule of `template_rules` that the template breaks."""
     without_servers: Variables = field(compare=False, repr=False)
@@ -84,6 +89,8 @@ class Blueprint:
             binds=frozenset(settings.binds()),
             template_servers=_template_servers(settings, trial),
             tracked_services=_tracked_services(settings, trial),
+            services=tuple(effective_service(each, settings.proxy) for each in services),
+            check_requests=check_requests(trial.sampled),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
             without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
             ports=Ports(services),

@@ -35,7 +35,7 @@ class CheckView(SimpleNamespace):
 class ServiceView:
     """A service: its settings, and its servers in the desired state. `tags` are the names that each server has.
 
-    `defaults` names a `defaults` section for the services with the same balance and the same kind of check.
+    `defaults` names a `defaults` section for the services with the same balance, retries and kind of check.
     """
 
     name: str
@@ -44,6 +44,10 @@ class ServiceView:
     balance: str
     hosts: tuple[str, ...]
     server_maxconn: int | None
+    retry_on: str | None
+    retries: int | None
+    wait_for_server_s: float
+    max_waiting: int
     check: CheckView
     tags: tuple[str, ...]
     defaults: str

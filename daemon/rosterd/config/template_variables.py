@@ -25,6 +25,7 @@ from rosterd.proxy.config_text.contents import read_contents
 from rosterd.proxy.config_text.service_sections import without_sections
 from rosterd.proxy.config_text.state_file import with_server_state
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
+from rosterd.settings.effective import effective_retries, effective_service
 
 SAMPLES = (
     Server("sample-v4", 1, IPv4Address("192.0.2.1"), 1, 100, AdminState.READY),
@@ -110,7 +111,7 @@ def variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
         tls=_tls_view(tls, proxy) if tls.is_on else None,
-        services=tuple(_view(service) for service in services),
+        services=tuple(_view(effective_service(service, proxy)) for service in services),
         routes=routes(services),
         wildcard_labels=wildcard_labels(services),
         balancer=balancers.this,
@@ -136,6 +137,7 @@ def _changed_keys(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> 
     return {
         # The daemon itself listens there. A template of an older version would make HAProxy listen there as well.
         "runtime_bind": None,
+        "retries": effective_retries(proxy, proxy.retry_on),
         "hard_stop_after_s": max_hard_stop_s(proxy, services),
     }
 
@@ -150,7 +152,7 @@ def _passes_on(structure: str, text: str) -> bool:
 
 
 def _proxy_view(proxy: ProxySettings) -> ProxyView:
-    keys = (*type(proxy).model_fields, "server_state_file", "hosts_file", "counters_file")
+    keys = (*type(proxy).model_fields, "server_state_file", "hosts_file", "counters_file", "wait_script", "wait_socket")
     return ProxyView(**compat.with_old_proxy_keys({key: getattr(proxy, key) for key in keys}))
 
 
@@ -182,7 +184,8 @@ def _defaults_name(service: ServiceSettings) -> str:
     No service can have this name, since it has a colon.
     """
     check = service.check
-    options = service.balance, check.method, check.path, check.timeout_s, check.send, check.expect
+    request = check.method, check.path, check.host, check.status, check.send, check.expect
+    options = service.balance, service.retry_on, service.retries, check.timeout_s, *request
     return f"{service.mode}:{blake2b(repr(options).encode(), digest_size=4).hexdigest()}"
 
 
@@ -194,6 +197,10 @@ def _view(service: ServiceSettings) -> ServiceView:
         balance=service.balance,
         hosts=service.hosts,
         server_maxconn=service.server_maxconn,
+        retry_on=service.retry_on,
+        retries=service.retries,
+        wait_for_server_s=service.wait_for_server_s,
+        max_waiting=service.max_waiting,
         check=_check_view(service.check),
         tags=tuple(service.tags),
         defaults=_defaults_name(service),

@@ -147,6 +147,7 @@ def _traffic_recorder(proxy: ProxySettings, insight: Insight) -> TrafficRecorder
         report=insight.report,
         socket=HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S),
         clock=time.monotonic,
+        metrics=insight.metrics,
     )
 
 

@@ -4,21 +4,38 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Final
 
 from rosterd.model.layered import with_changes
 from rosterd.model.member import Address, AdminState
 from rosterd.model.server import ServerKey
 
-UNREACHABLE: Final = frozenset(
-    {
-        "too many of its answers to clients were errors",
-        "its port does not answer",
-        "its port refuses connections, or its machine is not reachable",
-    }
-)
-"""The values of `RunningServer.check_failure` of servers that cannot serve, whatever else is wrong with a check."""
+WAIT_SERVER_ID: Final = 2**31 - 1
+WAIT_SERVER: Final = "rosterd:wait"
+"""The backup server behind which requests wait for a real one; no member can have this name."""
+
+
+class CheckFailure(StrEnum):
+    """Why a health check failed. The values are for people, and may change."""
+
+    NONE = ""
+    TRAFFIC = "connections for clients' requests failed"
+    NO_SOCKET = "HAProxy could not open a socket"
+    CONNECT_TIMEOUT = "connection timed out"
+    REFUSED = "connection refused or host unreachable"
+    TLS_TIMEOUT = "TLS handshake timed out"
+    TLS = "TLS handshake failed"
+    TIMEOUT = "response timed out"
+    RESPONSE = "unexpected response"
+    STATUS = "unexpected status"
+    PROGRAM = "external check failed"
+    PROGRAM_TIMEOUT = "external check timed out"
+
+    @property
+    def is_unreachable(self) -> bool:
+        """True if the server cannot serve, whatever else is wrong with the check."""
+        return self in (CheckFailure.TRAFFIC, CheckFailure.CONNECT_TIMEOUT, CheckFailure.REFUSED)
 
 
 class AgentCheck(Enum):
@@ -69,7 +86,7 @@ class RunningServer:
     out_by_tracked: AdminState = AdminState.READY
     stopping: bool = False
     disabled_in_file: bool = False
-    check_failure: str = ""
+    check_failure: CheckFailure = CheckFailure.NONE
 
     @property
     def is_untried(self) -> bool:
@@ -80,7 +97,7 @@ class RunningServer:
     def serves(self) -> bool:
         """True if the server gets new requests."""
         is_in = self.state is AdminState.READY and self.out_by_agent is AdminState.READY
-        return self.up and is_in and self.weight > 0
+        return self.up and is_in and self.weight > 0 and self.name != WAIT_SERVER
 
 
 @dataclass(frozen=True, slots=True)

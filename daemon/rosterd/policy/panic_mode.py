@@ -21,7 +21,6 @@ from typing import Final
 
 from rosterd.model import AdminState, Entry, Member, RunningServer, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.model.running import UNREACHABLE
 
 TRIED_FOR_S: Final = 1.5
 """Minimum time for which a check is tried: HAProxy's state is read within it."""
@@ -78,7 +77,7 @@ class Checks:
     def is_unreachable(self, name: str, before: Container[str]) -> bool:
         """Return whether a server that fails accepts no connection; as `before` until a new worker has checked it."""
         seen = self.running[name]
-        return seen.check_failure in UNREACHABLE if seen.checked else name in before
+        return seen.check_failure.is_unreachable if seen.checked else name in before
 
 
 @dataclass(frozen=True, slots=True)

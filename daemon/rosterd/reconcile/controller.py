@@ -42,7 +42,7 @@ from rosterd.reconcile.reloader import Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.shares import Shares
 from rosterd.reconcile.state import AgentState, HAProxyState
-from rosterd.reconcile.state.health import HealthHistory, without_unwanted
+from rosterd.reconcile.state.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.system.sd_notify import Notifier
 
@@ -217,7 +217,8 @@ class Controller:
         running, decision = self.haproxy.running, self.decider.decision
         if running is not None and decision is not None:
             tried = {service: panic_mode.tried for service, panic_mode in self.shares.panic_modes.items()}
-            changes = await self.steps.run(partial(self.health.see, running, decision.backends, now, tried))
+            details = CheckDetails(self.rollout.last_good_or_candidate.check_requests, self.observer.check_statuses)
+            changes = await self.steps.run(partial(self.health.see, running, decision.backends, now, tried, details))
             if changes and self.decider.outcome is not None:
                 changes = tuple(without_unwanted(changes, self.decider.outcome.decision.backends))
             self.journal.health_changed(changes)

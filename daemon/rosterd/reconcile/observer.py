@@ -7,17 +7,22 @@ is unknown until the next good answer.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import structlog
 
 from rosterd.errors import ProxyError
-from rosterd.model import Running, RunningServer
+from rosterd.model import Running, RunningServer, ServerKey
 from rosterd.model.layered import changed_keys
+from rosterd.model.running import CheckFailure
+from rosterd.proxy.runtime_api.check_status import status_question, statuses_in
 from rosterd.proxy.runtime_api.master import Processes
 from rosterd.proxy.runtime_api.replies import observation_of
+from rosterd.proxy.runtime_api.stats import MAX_ASKED
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.proxy.worker import observe
 from rosterd.reconcile.long_steps import LongSteps
@@ -70,6 +75,9 @@ class Observer:
         """True if the last answer came from a HAProxy that had been away for longer than a reload takes."""
         self.has_ended = False
         """True if the last look has found that HAProxy, its master included, has ended since it last answered."""
+        self.check_statuses: Mapping[ServerKey, str] = {}
+        """The HTTP status that failed the last check of a server."""
+        self._failing: dict[ServerKey, int] = {}
         self._has_answered = False
         self._is_awaited = False
         self._haproxy = haproxy
@@ -191,18 +199,30 @@ class Observer:
         self.silence = Silence()
         self.relayed = None
         self._has_answered = True
-        self._steps.note(_number_of_changes(before, running))
+        changed = _changed_servers(before, running)
+        self._steps.note(len(changed))
         members = self._membership
         await self._steps.run(partial(haproxy.see, running, now, members.template_servers, members.own_weights))
+        await self._read_statuses(running, changed)
+
+    async def _read_statuses(self, running: Running, changed: Iterable[ServerKey]) -> None:
+        """Ask for the status of the checks that fail by their status. It is for messages alone."""
+        servers = ((key, running.backends.get(key[0], {}).get(key[1])) for key in (*self._failing, *changed))
+        self._failing = {key: each.id for key, each in servers if each and each.check_failure is CheckFailure.STATUS}
+        if not self._failing:
+            self.check_statuses = {}
+            return
+        with suppress(ProxyError):
+            question = status_question(islice(self._failing.values(), MAX_ASKED))
+            self.check_statuses = statuses_in(await self._runtime.ask(question))
 
 
-def _number_of_changes(before: Running | None, after: Running) -> int:
-    """Return how many servers have changed."""
+def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:
     old, new = before.backends if before else {}, after.backends
     if old is new:
-        return 0
-    pairs = ((old.get(service, {}), servers) for service, servers in new.items())
-    return sum(len(changed_keys(one, other)) for one, other in pairs if one is not other)
+        return []
+    pairs = ((service, old.get(service, {}), servers) for service, servers in new.items())
+    return [(service, name) for service, one, other in pairs if one is not other for name in changed_keys(one, other)]
 
 
 def _is_gone(path: Path) -> bool:

@@ -146,7 +146,7 @@ class Loop:
     def lone_servers(self) -> LoneServers:
         """Checks single servers while the checks of HAProxy are ignored."""
         return LoneServers(
-            services=lambda: self.rollout.last_good_or_candidate.settings.services,
+            services=lambda: self.rollout.last_good_or_candidate.services,
             panic_modes=lambda: self.shares.panic_modes,
             changed=partial(self.wakeup.set, "poll"),
             own_check=self.around.own_check,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from rosterd.certificates.certificate import CertificateFile
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
-from rosterd.model import Action, Address, Running, ServerKey
+from rosterd.model import Action, Address, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation
 from rosterd.policy import NO_DECISION, Decision, View
 from rosterd.policy.outliers import Outliers
@@ -20,7 +20,7 @@ from rosterd.policy.panic_mode import PanicMode
 from rosterd.policy.slow_start import Ramp
 from rosterd.policy.zones import Zone
 from rosterd.reconcile.planning.next_plan import Planned
-from rosterd.reconcile.state.health import Health
+from rosterd.reconcile.state.health import CheckDetails, Health
 from rosterd.settings import PolicySettings, ServiceSettings
 
 
@@ -77,6 +77,7 @@ class Report:
     running: Running | None
     runs: Generation | None
     health: Mapping[ServerKey, Health]
+    check_details: CheckDetails
     health_score: int
     own_address: Address | None
     encrypted: bool | None
@@ -105,6 +106,10 @@ class Report:
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""
         return round(self.now - since, 3)
+
+    def why_down(self, service: str, server: RunningServer) -> str:
+        """Return why a server that is not up gets no traffic."""
+        return self.check_details.why_down(service, server)
 
     @property
     def decided(self) -> Decision:

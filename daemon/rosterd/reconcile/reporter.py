@@ -5,6 +5,7 @@ from __future__ import annotations
 from rosterd import __version__
 from rosterd.reconcile.parts import Loop
 from rosterd.reconcile.report import Report
+from rosterd.reconcile.state.health import CheckDetails
 
 
 def report_of(loop: Loop) -> Report:
@@ -32,6 +33,7 @@ def report_of(loop: Loop) -> Report:
         running=haproxy.running,
         runs=haproxy.generation,
         health=loop.health.servers,
+        check_details=CheckDetails(loop.rollout.last_good_or_candidate.check_requests, loop.observer.check_statuses),
         health_score=agent.health_score,
         own_address=decider.own_address,
         encrypted=agent.snapshot.encrypted if agent.snapshot else None,

@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Network, IPv6Network
-from typing import Self
+from typing import Annotated, Self
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from rosterd.settings.base import Section
 from rosterd.settings.values import Port, PositiveSeconds, Seconds
 
 
+def _refuse_mapped(networks: tuple[IPv4Network | IPv6Network, ...]) -> tuple[IPv4Network | IPv6Network, ...]:
+    for network in networks:
+        if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
+            raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
+        if "%" in str(network):
+            raise ValueError("a network has no zone: leave out the % and what follows it")
+    return networks
+
+
+Networks = Annotated[tuple[IPv4Network | IPv6Network, ...], AfterValidator(_refuse_mapped)]
+
+
 class PolicySettings(Section):
     """Which members may serve, and what happens to the servers of members that are not alive."""
 
-    @field_validator("networks")
-    @classmethod
-    def _refuse_mapped(cls, networks: tuple[IPv4Network | IPv6Network, ...]) -> tuple[IPv4Network | IPv6Network, ...]:
-        for network in networks:
-            if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
-                raise ValueError(f"{network} is IPv4 written as IPv6, and matches no member: write it as IPv4")
-        return networks
-
-    networks: tuple[IPv4Network | IPv6Network, ...] = Field(
+    networks: Networks = Field(
         (), description="Networks of the members that may serve, such as 10.0.0.0/8; empty allows all but loopback"
     )
     own_ports: tuple[Port, ...] = Field(

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from hashlib import blake2b
 from pathlib import Path
 from typing import Literal
 
-from pydantic import Field, field_validator
+from pydantic import Field, ValidationInfo, field_validator
 
 from rosterd.paths import COUNTERS_SUFFIX, ETC, HOST_MAP_SUFFIX, RUN, SERVER_STATE_SUFFIX, STATE, TLS_SUFFIX
 from rosterd.settings.base import Section
+from rosterd.settings.policy_settings import Networks
 from rosterd.settings.values import Chroot, FilePath, LoopbackBind, PathWord, PositiveSeconds, Seconds, SocketPath, Word
 
 
@@ -70,15 +72,27 @@ class ProxySettings(Section):
         description="Which requests HAProxy retries on another server after the first one failed: those with a safe "
         "method, all (a POST may run twice), or none. A connection that fails is always retried on another server",
     )
-    retries: int = Field(
-        30,
+    retries: int | None = Field(
+        None,
         ge=0,
         le=100,
-        description="Maximum number of further servers that get a request. A low value protects the servers from a "
-        "request that crashes each of them. A high value reaches the remaining servers when many crash at once: a "
-        "request may fail if more servers than a third of this number crash",
+        description="Maximum number of retries of a request, each on another server. The default is 1, so that a "
+        "request that crashes its server reaches two of them. It is 30 where only failed connections are retried: with "
+        'mode tcp, or `retry_on = "none"`',
     )
-    connect_timeout_s: PositiveSeconds = Field(1.0, description="Timeout of a connection to a server")
+    trusted_proxies: Networks | None = Field(
+        None,
+        description="Networks of the proxies in front of this balancer, such as a CDN. Their forwarding headers "
+        "(X-Forwarded-*, X-Real-IP, Forwarded) are kept, and those of all other clients replaced. Without this key, "
+        "every client's X-Forwarded-For reaches the application, and X-Forwarded-Proto is always replaced",
+    )
+    accept_proxy_protocol: bool = Field(
+        False,
+        description="Expect the PROXY protocol (version 1 or 2) from `trusted_proxies` on the HTTP and HTTPS ports",
+    )
+    connect_timeout_s: PositiveSeconds = Field(
+        4.0, description="Timeout of a connection to a server; the default outlasts two lost SYN packets"
+    )
     client_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a client that sends or accepts nothing")
     server_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a server that sends or accepts nothing")
     keep_alive_timeout_s: PositiveSeconds = Field(10.0, description="Timeout of an idle client connection")
@@ -128,6 +142,13 @@ class ProxySettings(Section):
         "long, as with thousands of servers",
     )
 
+    @field_validator("accept_proxy_protocol")
+    @classmethod
+    def _need_proxies(cls, accepts: bool, info: ValidationInfo) -> bool:  # noqa: FBT001  pydantic's signature
+        if accepts and not info.data.get("trusted_proxies", True):
+            raise ValueError("needs the networks that may send it: list them in proxy.trusted_proxies")
+        return accepts
+
     @property
     def server_state_file(self) -> Path:
         """The file from which HAProxy takes the health of its servers at a reload, beside the configuration file."""
@@ -147,6 +168,16 @@ class ProxySettings(Section):
     def tls_dir(self) -> Path:
         """The directory of the certificates that HAProxy reads, beside the configuration file."""
         return self._beside_config_file(TLS_SUFFIX)
+
+    @property
+    def wait_script(self) -> Path:
+        """The Lua action by which a request waits for a server."""
+        return Path(__file__).parents[1] / "proxy" / "wait.lua"
+
+    @property
+    def wait_socket(self) -> str:
+        """The prefix of the abstract sockets behind which requests wait, unique to this balancer."""
+        return f"abns@rosterd-{blake2b(bytes(self.runtime_socket), digest_size=8).hexdigest()}"
 
     def _beside_config_file(self, suffix: str) -> Path:
         target = self.config_file.resolve()  # the target of a link, in whose directory the daemon may write

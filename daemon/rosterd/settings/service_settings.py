@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import Field, ValidationInfo, field_validator
+from pydantic import BeforeValidator, Field, ValidationInfo, field_validator
 
 from rosterd.settings.base import Section
 from rosterd.settings.shares import (
@@ -20,7 +21,7 @@ from rosterd.settings.shares import (
     SpillPriority,
     Tags,
 )
-from rosterd.settings.values import HostName, PositiveSeconds, Word
+from rosterd.settings.values import HostName, Port, PositiveSeconds, Word
 
 ACME_BACKEND = "acme-challenge"
 """The backend of the shipped template that leads to `tls.acme_challenge`."""
@@ -30,13 +31,44 @@ MAX_CHECK_TEXT = 250
 """Maximum length of a check's text, in characters."""
 
 
+LIVENESS_STATUS = "200-499"
+PATH_STATUS = "200-399"
+
+
+def _status_list(value: object) -> object:
+    """Accept a number, a list, or a text with blanks, and return the form that HAProxy reads."""
+    parts = value if isinstance(value, list | tuple) else str(value).split(",")
+    ranges = ["".join(str(part).lower().split()) for part in parts]
+    ranges = [f"{each[0]}00-{each[0]}99" if re.fullmatch(r"[2-5]xx", each) else each for each in ranges]
+    for each in ranges or [""]:
+        found = re.fullmatch(r"([2-5][0-9][0-9])(?:-([2-5][0-9][0-9]))?", each)
+        if found is None or found[1] > (found[2] or found[1]):
+            raise ValueError(f"{each!r} is not a status from 200 to 599 or a range: write, for example, 200-299,401")
+    return ",".join(ranges)
+
+
 class CheckSettings(Section):
     """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
 
-    method: Literal["HEAD", "GET", "OPTIONS"] = Field("HEAD", description="Method of the request; only with mode http")
-    path: str = Field(
-        "/", pattern=r"^/[A-Za-z0-9._~!$&()*+,;=:@/?-]*$", description="Path of the request; only with mode http"
+    method: Literal["HEAD", "GET", "OPTIONS"] = Field("GET", description="Method of the request; only with mode http")
+    path: str | None = Field(
+        None,
+        pattern=r"^/[A-Za-z0-9._~!$&()*+,;=:@/?-]*$",
+        description="Path of the request; only with mode http. Without it, the check requests / and only asks whether "
+        "the application is alive",
     )
+    host: str | None = Field(
+        None,
+        pattern=r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?$",
+        description="Host header of the request; only with mode http. The default is the first name of `hosts`. "
+        "Without any, a check with a `path` is HTTP/1.0 without the header, and one without sends localhost",
+    )
+    status: Annotated[str, BeforeValidator(_status_list), Field(max_length=200)] | None = Field(
+        None,
+        description=f"Statuses that pass, such as 200-299,401; only with mode http. The default is {PATH_STATUS} with "
+        f"a `path`, and {LIVENESS_STATUS} without",
+    )
+    port: Port | None = Field(None, description="Port to check; the default is the port that gets the traffic")
     send: str = Field(
         "",
         max_length=MAX_CHECK_TEXT,
@@ -50,14 +82,16 @@ class CheckSettings(Section):
     interval_s: PositiveSeconds = Field(2.0, description="Interval between two checks of a server that is up")
     fast_interval_s: PositiveSeconds = Field(0.1, description="Interval while a server is going up or down")
     down_interval_s: PositiveSeconds = Field(0.25, description="Interval between two checks of a server that is down")
-    timeout_s: PositiveSeconds = Field(
-        1.0, description="Timeout of the answer once the server has accepted the connection"
+    timeout_s: PositiveSeconds | None = Field(
+        None,
+        description="Timeout of the response once the server has accepted the connection. The default is the time that "
+        "a client's request gets, `proxy.server_timeout_s`, so that a busy server stays up",
     )
     rise: int = Field(2, ge=1, le=100, description="Number of successful checks in a row that bring a server up")
     fall: int = Field(3, ge=1, le=100, description="Number of failed checks in a row that take a server down")
 
 
-_FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("method", "path")}
+_FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("method", "path", "host", "status")}
 """Which keys of a check have no meaning in a mode."""
 
 
@@ -100,6 +134,30 @@ class ServiceSettings(Section):
     )
     server_maxconn: int | None = Field(
         None, ge=1, description="Maximum number of concurrent connections to one server; the rest queue"
+    )
+    retry_on: Literal["safe", "all", "none"] | None = Field(
+        None, description="Which requests are retried on another server; the default is `proxy.retry_on`"
+    )
+    retries: int | None = Field(
+        None,
+        ge=0,
+        le=100,
+        description="Maximum number of retries of a request. The default is `proxy.retries`; if that is not set, "
+        "3 with `wait_for_server_s`",
+    )
+    wait_for_server_s: float = Field(
+        0.0,
+        ge=0,
+        le=3600,
+        description="Time that a request waits while the service has no usable server, instead of getting 503 at once; "
+        "0 turns it off. Only with mode http, and an HAProxy with Lua",
+    )
+    max_waiting: int = Field(
+        1_000,
+        ge=1,
+        le=100_000,
+        description="Maximum number of requests that wait for a server; further ones get 503. Each takes two of the "
+        "connections of `proxy.maxconn`",
     )
     hard_stop_after_s: PositiveSeconds | None = Field(
         None,
@@ -187,6 +245,13 @@ class ServiceSettings(Section):
         if hosts and info.data.get("mode") == "tcp":
             raise ValueError("are for mode http: nothing else says which host is meant")
         return hosts
+
+    @field_validator("wait_for_server_s")
+    @classmethod
+    def _fit_wait(cls, seconds: float, info: ValidationInfo) -> float:
+        if seconds and info.data.get("mode") == "tcp":
+            raise ValueError("is for mode http: leave it out")
+        return seconds
 
     @field_validator("check")
     @classmethod

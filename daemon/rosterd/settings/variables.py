@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any, get_origin
+from typing import Any, get_args, get_origin
 
 from pydantic import BaseModel
 
@@ -55,4 +55,9 @@ def _is_json(section: str, key: str) -> bool:
     model = Settings.model_fields[section].annotation
     if not key or not (isinstance(model, type) and issubclass(model, BaseModel)):
         return True
-    return key in model.model_fields and get_origin(model.model_fields[key].annotation) is tuple
+    return key in model.model_fields and _is_list(model.model_fields[key].annotation)
+
+
+def _is_list(kind: object) -> bool:
+    """Return True for a list, also if it is optional or annotated."""
+    return get_origin(kind) is tuple or any(map(_is_list, get_args(kind)))

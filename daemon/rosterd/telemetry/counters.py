@@ -3,7 +3,7 @@
 Gauges are computed from a report at each request, in admin/gauges.py. Rules:
 
 - The registry is the daemon's own. The library's global one stays as it is, and is not served.
-- Every label has a bounded set of values, all of them defined here. A member's or server's name is never a label.
+- Every label has a bounded set of values. A member's or server's name is never a label.
 - All counters start at zero.
 
 Source: https://prometheus.io/docs/practices/naming/
@@ -12,10 +12,10 @@ Source: https://prometheus.io/docs/practices/naming/
 from __future__ import annotations
 
 import collections
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import product
 
-from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, disable_created_metrics
 
 from rosterd.model import (
     Action,
@@ -83,6 +83,18 @@ class Metrics:
             "rosterd_sessions_cut",
             "Sessions that were closed at the end of proxy.drain_timeout_s, or of the hard_stop_after_s of a service.",
         )
+        self._retries = Counter(
+            "rosterd_retries",
+            "Retries of requests and connections, by service; read from HAProxy every ten seconds.",
+            ("service",),
+            registry=self.registry,
+        )
+        self._waiting = Gauge(
+            "rosterd_requests_waiting",
+            "Requests that wait for a server (services.wait_for_server_s); read from HAProxy every ten seconds.",
+            ("service",),
+            registry=self.registry,
+        )
         self._reloads = self._counter("rosterd_reloads", "Reloads of HAProxy.", result=RESULTS)
         self._reasons = self._counter(
             "rosterd_reload_reasons",
@@ -143,6 +155,14 @@ class Metrics:
     def cut(self, sessions: int) -> None:
         """Count sessions that were closed since their time was over."""
         self._cut.inc(sessions)
+
+    def traffic_read(self, retries: Mapping[str, int], waiting: Mapping[str, int]) -> None:
+        """Count the retries of each service since the last reading, and note the requests that wait."""
+        for service, number in retries.items():
+            self._retries.labels(service).inc(number)
+        self._waiting.clear()
+        for service, number in waiting.items():
+            self._waiting.labels(service).set(number)
 
     def reloaded(self, reasons: Iterable[Reason], seconds: float) -> None:
         """Count a successful reload; `seconds` is the time since the trigger."""

@@ -12,6 +12,7 @@ import pytest
 from rosterd.api.explain import explanation
 from rosterd.errors import SettingsError
 from rosterd.model import AdminState, MemberRecord, Running, RunningServer
+from rosterd.model.running import CheckFailure
 from rosterd.policy import View, decide
 from rosterd.policy.outliers import Ejection, Outliers
 from rosterd.policy.slow_start import Ramp, ramp_of
@@ -56,7 +57,7 @@ def report(*records: MemberRecord, view: View = EMPTY, runs: Mapping[str, Any] |
 
 
 WEB = record("web-1")
-DOWN = {"up": False, "check_failure": "its port refuses connections"}
+DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}
 MANUAL = View(served={}, answering={}, health_score=0, by_hand={("nodes", "web-1"): AdminState.MAINT})
 FLAPS = View(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
@@ -89,7 +90,7 @@ REASONS = {
         report(WEB, runs={"web-1": {"checked": False, "weight": 0}}),
         "its first health check has not ended",
     ),
-    "check": (report(WEB, runs={"web-1": DOWN}), "its port refuses connections: ask the server what the check asks"),
+    "check": (report(WEB, runs={"web-1": DOWN}), "connection refused or host unreachable: send the server"),
 }
 
 
@@ -179,7 +180,7 @@ def test_members_without_traffic_are_the_first_stages_of_a_service() -> None:
     found = report(record("a", "10.0.0.8"), WEB, runs={"web-1": DOWN})
     answer = explanation(found, "nodes")
     assert [(stage["stage"], stage["holds"]) for stage in answer["stages"]] == [("web-1", False), ("a", True)]
-    assert answer["stages"][0]["text"].startswith("its port refuses connections")
+    assert answer["stages"][0]["text"].startswith("health check failed")
     assert (answer["gets_traffic"], answer["reason"]) == (True, "")
     assert explanation(found, "nodes", "services.min_servers=2")["reason"] == "1 of its 2 members get traffic"
 

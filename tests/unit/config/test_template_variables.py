@@ -276,10 +276,13 @@ class TestDefaults:
     @pytest.mark.parametrize(
         ("changed", "is_shared"),
         [
-            ({"name": "x", "hosts": ("x",), "server_maxconn": 7, "check": CheckSettings(interval_s=9, rise=1)}, True),
+            ({"name": "x", "server_maxconn": 7, "check": CheckSettings(interval_s=9, rise=1)}, True),
+            ({"hosts": ("x",)}, False),
+            ({"retry_on": "none"}, False),
+            ({"retries": 2}, False),
             ({"balance": "leastconn"}, False),
             ({"check": CheckSettings(path="/x")}, False),
-            ({"check": CheckSettings(method="GET")}, False),
+            ({"check": CheckSettings(method="HEAD")}, False),
             ({"check": CheckSettings(timeout_s=9)}, False),
         ],
     )
@@ -325,7 +328,7 @@ class TestDigest:
         "changed",
         [
             {"http_bind": ":8080"},
-            {"retry_on": "none"},
+            {"trusted_proxies": ()},
             {"connect_timeout_s": 2.0},
             {"maxconn": 7},
             {"user": "nobody"},

@@ -10,17 +10,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Entry, Member, RunningServer, Server, Status
+from rosterd.model.running import CheckFailure
 from rosterd.policy.panic_mode import TRIED_EVERY, TRIED_FOR_S, Checks, PanicMode, lone_server_of, panic_mode_of
 
 ADDRESS = IPv4Address("10.0.0.1")
 NO_TRIAL = TRIED_FOR_S
 """A time without a trial of a check."""
 
-ERROR, REFUSED = "its check gets an error status", "its port refuses connections, or its machine is not reachable"
+ERROR, REFUSED = CheckFailure.STATUS, CheckFailure.REFUSED
 NAMES = "abcdef"
 
 
-def seen(name: str, failure: str = "", *, up: bool | None = None, check_off: bool = False) -> RunningServer:
+def seen(
+    name: str, failure: CheckFailure = CheckFailure.NONE, *, up: bool | None = None, check_off: bool = False
+) -> RunningServer:
     """Return a server as HAProxy shows it. It is down if its check fails."""
     return RunningServer(
         name,
@@ -57,7 +60,11 @@ def forced(found: Checks, now: float = NO_TRIAL, panic_ratio: float = 0.5) -> st
 @pytest.mark.parametrize(("failing", "expected"), [(0, ""), (1, ""), (2, ""), (3, "abc"), (4, "abcd")])
 def test_checks_are_ignored_when_too_few_pass(failing: int, expected: str) -> None:
     assert (
-        forced(checks(*(seen(name, ERROR if number < failing else "") for number, name in enumerate("abcd"))))
+        forced(
+            checks(
+                *(seen(name, ERROR if number < failing else CheckFailure.NONE) for number, name in enumerate("abcd"))
+            )
+        )
         == expected
     )
 
@@ -161,7 +168,7 @@ def with_server(before: Checks, server: RunningServer, status: Status | None) ->
 STEPS = st.lists(
     st.tuples(
         st.sampled_from(NAMES),
-        st.sampled_from(["", ERROR, REFUSED]),
+        st.sampled_from([CheckFailure.NONE, ERROR, REFUSED]),
         st.booleans(),
         st.sampled_from([*Status, None]),
         st.floats(0, 100),

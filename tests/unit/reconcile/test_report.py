@@ -100,6 +100,7 @@ class TestStatus:
                     "zone": None,
                     "ejected": [],
                     "checks_ignored": 0,
+                    "waiting": 0,
                     "servers": [
                         {
                             "name": "web-1",

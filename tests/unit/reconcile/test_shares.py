@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import Running, RunningServer
+from rosterd.model.running import CheckFailure
 from rosterd.policy import View
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.planning.outcome import Outcome
@@ -22,7 +23,7 @@ from tests.support.members import table_of
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
 
 VIEW = View(served={}, answering={}, health_score=0)
-ERROR = "its check gets an error status"
+ERROR = CheckFailure.STATUS
 
 
 def service_with_failures(service: ServiceSettings, servers: int, failing: int) -> tuple[Shares, Outcome]:

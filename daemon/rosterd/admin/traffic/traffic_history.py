@@ -70,7 +70,7 @@ class TrafficHistory:
             return
         known = [name for name in servers if name in counters][:MAX_SERVICES]
         self._slots.append(
-            (number, {name: _slot(before[1].get(name), counters[name], *servers[name]) for name in known})
+            (number, {name: slot_between(before[1].get(name), counters[name], *servers[name]) for name in known})
         )
 
     def note_changes(self, now: float, changes: Iterable[tuple[str, str]]) -> None:
@@ -104,7 +104,8 @@ def _first(now: float) -> int:
     return int(now // SLOT_S) - SLOTS + 1
 
 
-def _slot(before: Counters | None, after: Counters, up: int, wanted: int) -> Slot:
+def slot_between(before: Counters | None, after: Counters, up: int, wanted: int) -> Slot:
+    """Return what a service did between two readings, also across a reload."""
     if before is None or was_reset(before.requests, after.requests):
         before = Counters(0, 0, 0, 0, 0)
     requests = max(0, after.requests - before.requests)

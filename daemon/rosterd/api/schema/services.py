@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from typing_extensions import TypedDict
 
+from rosterd.api.schema.haproxy import VOLATILE
 from rosterd.api.schema.servers import Leaving, Server, TemplateServer, Traffic
 from rosterd.api.schema.shares import Ejected, Zone
 
@@ -64,6 +67,8 @@ class Service(Traffic):
     """Servers that are out because of their errors (`services.error_limit`)."""
     checks_ignored: int
     """Number of servers that take traffic whatever their health checks say, because too few pass (`panic_ratio`)."""
+    waiting: Annotated[int, VOLATILE]
+    """Number of requests that wait for a server (`services.wait_for_server_s`)."""
     servers: list[Server]
     """Servers that are wanted, ordered by name; only those that the request selects."""
     leaving: list[Leaving]

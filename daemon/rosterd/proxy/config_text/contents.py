@@ -59,6 +59,30 @@ def read_contents(text: str, members: Mapping[str, Container[str]]) -> Contents:
     return Contents(structure, tuple(frame), options, template_servers, hosts_in(text), backend_sections(frame))
 
 
+def check_requests(text: str) -> Mapping[str, str]:
+    """Return method and path of the HTTP check of each backend that has one, such as `GET /health`."""
+    found: dict[str, str] = {}
+    defaults: dict[str, str] = {}
+    request = last = ""
+    for line in config_lines(text):
+        section = line.section
+        match line.words:
+            case _ if line.begins_section:
+                request = defaults.get(section.base, "") if section.base or section.keyword == "defaults" else last
+            case ["option", "httpchk", *words]:
+                request = " ".join(words[:2] if len(words) > 1 else ("OPTIONS", *(words or "/")))
+            case ["http-check", "send", *words] if request:
+                given, (method, path) = dict(pairwise(words)), request.split(" ", 1)
+                request = f"{given.get('meth', method)} {given.get('uri', path)}"
+            case ["option", "tcp-check"]:
+                request = ""
+        if section.keyword == "defaults":
+            last = defaults[section.name or " "] = request
+        elif section.has_servers:
+            found[section.name] = request
+    return {name: request for name, request in found.items() if request}
+
+
 def section_names(contents: Contents) -> frozenset[str]:
     """Return the names of the sections in which the frame has lines."""
     return frozenset(each.section.split()[1] for each in contents.frame if " " in each.section)

@@ -170,7 +170,7 @@ def _health(row: Mapping[str, str]) -> HealthRow:
         has_agent=agent is AgentCheck.ON,
         weight=_number(row["srv_uweight"]),
         initial_weight=_number(row["srv_iweight"]),
-        ignores_check=row[CHECK] == _CHECK_OFF_TEXT and check_failure(_number(row[STATUS])) != "",
+        ignores_check=row[CHECK] == _CHECK_OFF_TEXT and bool(check_failure(_number(row[STATUS]))),
     )
 
 

@@ -27,6 +27,7 @@ from rosterd.model import (
     SetState,
 )
 from rosterd.model.layered import with_changes
+from rosterd.model.running import CheckFailure
 from rosterd.proxy.runtime_api.answer_text import check_ending, garbled, number, read_address
 from rosterd.proxy.runtime_api.check_status import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.runtime_api.replies import MAX_ASKED, SHOW_INFO, parse_info, structure_of
@@ -162,7 +163,7 @@ def _server(row: Mapping[str, str], before: RunningServer | None, *, has_no_chec
         checked=is_checked,
         checking=is_running and not is_checked,
         stopping=status == _STOPPING,
-        check_failure=FAILURES_BY_NAME.get(result, ""),
+        check_failure=FAILURES_BY_NAME.get(result, CheckFailure.NONE),
     )
     return before if before == server else server
 

@@ -15,11 +15,12 @@ get errors, since no member has changed. Rules:
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from rosterd.model import AdminState, Backend, Running, RunningServer, Server, ServerKey
 from rosterd.model.layered import changed_keys, with_changes
+from rosterd.model.running import CheckFailure
 from rosterd.reconcile.state.unsettled import NOTHING
 
 NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
@@ -63,6 +64,30 @@ class ServiceHealthChange:
     lasted_s: float | None
 
 
+@dataclass(frozen=True, slots=True)
+class CheckDetails:
+    """The request of each service's HTTP check (`GET /health`), and the status that failing servers returned."""
+
+    requests: Mapping[str, str] = field(default_factory=dict)
+    statuses: Mapping[ServerKey, str] = field(default_factory=dict)
+
+    def why_down(self, service: str, server: RunningServer) -> str:
+        """Return why a server that is not up gets no traffic."""
+        failure, request = server.check_failure, self.requests.get(service, "TCP check")
+        if server.out_by_agent is not AdminState.READY:
+            return f"its agent says {server.out_by_agent.value}"
+        if server.out_by_tracked is not AdminState.READY:
+            return f"the server that it tracks is in {server.out_by_tracked.value}"
+        if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
+            return failure.value or "not by its check"
+        if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
+            return f"health check failed: {request} returned {status}"
+        return f"health check failed: {request}: {failure}"
+
+
+NO_DETAILS: Final = CheckDetails()
+
+
 class HealthHistory:
     """The health of all wanted servers and of their services. The controller is the owner."""
 
@@ -81,6 +106,7 @@ class HealthHistory:
         backends: tuple[Backend, ...],
         now: float,
         tried: Mapping[str, frozenset[str]] = NOTHING_TRIED,
+        details: CheckDetails = NO_DETAILS,
     ) -> tuple[ServiceHealthChange, ...]:
         """Take what HAProxy runs, and return what has changed.
 
@@ -98,7 +124,7 @@ class HealthHistory:
                 is_now = was
             else:
                 names = self._changed_in(backend, here, tried.get(name, frozenset()))
-                went = tuple(self._take(name, sorted(names), backend.by_name, here, now))
+                went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
                 is_now = _of_service(backend, here, was, now)
                 changes += self._reported(backend, went, was, is_now, now)
             if is_now is not None:
@@ -145,6 +171,7 @@ class HealthHistory:
         wanted: Mapping[str, Server],
         seen: Mapping[str, RunningServer],
         now: float,
+        details: CheckDetails,
     ) -> Iterator[ServerHealthChange]:
         """Update the health of these servers, and yield what has changed."""
         known, gone = dict[ServerKey, Health](), []
@@ -156,7 +183,7 @@ class HealthHistory:
                 continue
             known[key] = health
             if _has_turned(last, health):
-                reason = "" if health.is_up else why_down(seen[name])
+                reason = "" if health.is_up else details.why_down(service, seen[name])
                 yield ServerHealthChange(service, name, health.is_up, reason, now - last.since if last else None)
         if known or gone:
             self.servers = with_changes(self.servers, known, gone)
@@ -192,15 +219,6 @@ def _health(wanted: Server | None, running: RunningServer | None, last: Health |
     if running is None or not running.checked or (last is not None and last.is_up is running.up):
         return last
     return Health(running.up, now)
-
-
-def why_down(server: RunningServer) -> str:
-    """Return why a server that is not up gets no traffic."""
-    if server.out_by_agent is not AdminState.READY:
-        return f"its agent says {server.out_by_agent.value}"
-    if server.out_by_tracked is not AdminState.READY:
-        return f"the server that it tracks is in {server.out_by_tracked.value}"
-    return server.check_failure or "not by its check"
 
 
 def _of_service(

@@ -69,7 +69,7 @@ async def _passes_by(tls: ssl.SSLContext | None, server: Server, service: Servic
     check = service.check
     try:
         async with asyncio.timeout(check.timeout_s):
-            reader, writer = await asyncio.open_connection(str(server.address), server.port, ssl=tls)
+            reader, writer = await asyncio.open_connection(str(server.address), check.port or server.port, ssl=tls)
             try:
                 return await (_answers_http if service.mode == "http" else _answers_tcp)(check, reader, writer)
             finally:
@@ -79,9 +79,11 @@ async def _passes_by(tls: ssl.SSLContext | None, server: Server, service: Servic
 
 
 async def _answers_http(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-    writer.write(f"{check.method} {check.path} HTTP/1.0\r\n\r\n".encode())
-    version, _, status = (await reader.readline()).partition(b" ")
-    return version.startswith(b"HTTP/") and status[:1] in (b"2", b"3")
+    version = f"HTTP/1.1\r\nHost: {check.host}\r\nConnection: close" if check.host else "HTTP/1.0"
+    writer.write(f"{check.method} {check.path} {version}\r\nUser-Agent: rosterd-health-check\r\n\r\n".encode())
+    answer, _, rest = (await reader.readline()).decode("latin-1").partition(" ")
+    ranges = (each.split("-") for each in str(check.status).split(","))
+    return answer.startswith("HTTP/") and any(each[0] <= rest[:3] <= each[-1] for each in ranges)
 
 
 async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:

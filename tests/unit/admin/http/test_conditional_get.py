@@ -11,6 +11,7 @@ import pytest_asyncio
 
 from rosterd.admin.server import serving
 from rosterd.model import AdminState, Member, RunningServer
+from rosterd.model.running import CheckFailure
 from rosterd.policy.hold import OVERDUE
 from rosterd.reconcile.report import Report
 from tests.support.insight import insight
@@ -85,7 +86,7 @@ UP, DOWN = replace(SEEN, up=True), replace(SEEN, up=False)
 SUCCESSIVE_REPORTS = [
     at_work_with(UP, DOWN),
     at_work_with(DOWN, UP),
-    at_work_with(replace(DOWN, check_failure="its port does not answer"), UP),
+    at_work_with(replace(DOWN, check_failure=CheckFailure.CONNECT_TIMEOUT), UP),
     at_work_with(replace(UP, out_by_agent=AdminState.DRAIN), UP),
     at_work_with(replace(UP, out_by_tracked=AdminState.DRAIN), UP),
     at_work_with(UP, UP),

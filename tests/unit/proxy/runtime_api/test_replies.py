@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from rosterd.errors import ProxyGarbled
 from rosterd.model import AdminState, RunningServer
+from rosterd.model.running import CheckFailure
 from rosterd.proxy.runtime_api.master import ReloadAnswer, ReloadOutcome, Worker, parse_proc, parse_reload
 from rosterd.proxy.runtime_api.messages import Messages, parse_messages
 from rosterd.proxy.runtime_api.replies import parse_info, parse_observation
@@ -84,7 +85,7 @@ class TestObservation:
                 ready,
                 up=False,
                 checked=True,
-                check_failure="its port refuses connections, or its machine is not reachable",
+                check_failure=CheckFailure.REFUSED,
             ),
             "drained": RunningServer("drained", 18, local, 3002, 0, ready, up=True, checked=False),
             "disabled": RunningServer(
@@ -266,7 +267,7 @@ class TestServersState:
             parse_servers_state(state_table({"srv_op_state": state, "srv_check_status": "8"}))["0"]["0"].check_failure
             for state in ("2", "0")
         ]
-        assert failures == ["its port refuses connections, or its machine is not reachable"] * 2
+        assert failures == [CheckFailure.REFUSED] * 2
 
     @pytest.mark.parametrize(
         ("check_state", "is_off", "is_checked"), [(0, False, True), (2, True, False), (6, False, False)]

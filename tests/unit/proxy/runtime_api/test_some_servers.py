@@ -9,6 +9,7 @@ import pytest
 
 from rosterd.errors import ProxyGarbled
 from rosterd.model import AddServer, AdminState, AgentCheck, Running, RunningServer, Server, SetState, SetWeight
+from rosterd.model.running import CheckFailure
 from rosterd.proxy.runtime_api.replies import MAX_ASKED
 from rosterd.proxy.runtime_api.some_servers import SomeServers
 
@@ -54,7 +55,7 @@ CHANGES = {
     "drain": (row("DRAIN"), replace(ONE, state=AdminState.DRAIN)),
     "down": (
         row("DOWN", "L4CON", last='"refused, by ""x"""'),
-        replace(ONE, up=False, check_failure="its port refuses connections, or its machine is not reachable"),
+        replace(ONE, up=False, check_failure=CheckFailure.REFUSED),
     ),
 }
 

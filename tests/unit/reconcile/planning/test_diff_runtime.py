@@ -33,6 +33,7 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
+from rosterd.model.running import CheckFailure
 from rosterd.reconcile.planning.diff import acts, compare, is_settled
 from rosterd.reconcile.planning.runtime_step import FIRST_CHECK, REPLACEMENT, Means, max_additions, state_in_haproxy
 
@@ -517,10 +518,10 @@ class TestAgent:
     def test_agent_check_is_enabled_once_the_health_check_passes(self) -> None:
         """The commands for the agent make HAProxy send requests to the server, which may be new."""
         out = self.agent_on(
-            server(1), agent=AgentCheck.OFF, weight=0, up=False, check_failure="its port does not answer"
+            server(1), agent=AgentCheck.OFF, weight=0, up=False, check_failure=CheckFailure.CONNECT_TIMEOUT
         )
         assert compare(desired(server(1)), running(out), Means()) == Nothing()
-        passes = replace(out, up=True, check_failure="")
+        passes = replace(out, up=True, check_failure=CheckFailure.NONE)
         assert EnableAgent("nodes", "web-1") in actions(compare(desired(server(1)), running(passes), Means()))
 
     def test_agent_check_that_was_disabled_manually_stays_disabled(self) -> None:

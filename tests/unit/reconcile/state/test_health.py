@@ -11,12 +11,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.model import AdminState, Backend, Running, RunningServer, Server
+from rosterd.model.running import CheckFailure
 from rosterd.reconcile.events.health_events import log_health
 from rosterd.reconcile.events.server_groups import MAX_SINGLE_SERVERS
 from rosterd.reconcile.state.health import Health, HealthHistory, ServiceHealthChange, without_unwanted
 
 UP = RunningServer("", 1, ip_address("10.0.0.1"), 3000, 100, AdminState.READY, up=True, checked=True)
-DOWN = replace(UP, up=False, check_failure="its port refuses connections")
+REASON = "health check failed: TCP check: connection refused or host unreachable"
+DOWN = replace(UP, up=False, check_failure=CheckFailure.REFUSED)
 OPEN = replace(UP, checked=False)
 DRAINED = replace(UP, up=False, out_by_agent=AdminState.DRAIN)
 FOLLOWS = replace(UP, up=False, out_by_tracked=AdminState.MAINT)
@@ -54,7 +56,7 @@ def test_outage_of_servers_and_of_their_service_is_logged_with_its_duration() ->
             "log_level": "warning",
             "service": "nodes",
             "server": "a",
-            "reason": "its port refuses connections",
+            "reason": REASON,
             "up": 1,
             "wanted": 2,
             "up_for_s": 5,
@@ -72,10 +74,10 @@ def test_outage_of_servers_and_of_their_service_is_logged_with_its_duration() ->
 @pytest.mark.parametrize(
     ("server", "reason"),
     [
-        (DOWN, "its port refuses connections"),
+        (DOWN, REASON),
         (DRAINED, "its agent says drain"),
         (FOLLOWS, "the server that it tracks is in maint"),
-        (replace(DOWN, check_failure=""), "not by its check"),
+        (replace(DOWN, check_failure=CheckFailure.NONE), "not by its check"),
     ],
 )
 def test_event_of_a_down_server_has_its_reason(server: RunningServer, reason: str) -> None:
@@ -167,7 +169,7 @@ def test_many_servers_that_go_down_at_once_are_one_event() -> None:
     events(history, 1, wanted(*names), **dict.fromkeys(names, UP))
     one, service = events(history, 2, wanted(*names), **dict.fromkeys(names, DOWN))
     assert (one["event"], one["servers_total"], len(one["names"]), one["up"]) == ("servers.down", 1000, 20, 0)
-    assert one["reasons"] == ["its port refuses connections"]
+    assert one["reasons"] == [REASON]
     assert service["event"] == "service.down"
     back, service = events(history, 3, wanted(*names), **dict.fromkeys(names, DOWN) | dict.fromkeys(some, UP))
     assert (back["event"], back["names"], service["event"]) == ("servers.up", some, "service.up")

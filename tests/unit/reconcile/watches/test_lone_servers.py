@@ -12,7 +12,8 @@ import pytest
 
 from rosterd.model import AdminState, Server
 from rosterd.reconcile.watches.lone_servers import passes
-from rosterd.settings import ServiceSettings
+from rosterd.settings import ProxySettings, ServiceSettings
+from rosterd.settings.effective import effective_service
 from tests.support.authority import authority
 
 TCP = {"mode": "tcp", "bind": "127.0.0.1:1"}
@@ -38,7 +39,7 @@ async def check(
         if answer is None:
             listener.close()
         server = Server("a", 1, IPv4Address("127.0.0.1"), port, 100, AdminState.READY)
-        result = await passes(server, ServiceSettings.model_validate({"name": "web", **settings}))
+        result = await passes(server, effective_service(ServiceSettings(name="web", **settings), ProxySettings()))
         if result:
             await served.wait()
         return result, asked
@@ -49,6 +50,8 @@ async def check(
     [
         (b"HTTP/1.1 200 OK\r\n\r\n", {}, True),
         (b"HTTP/1.1 302 Found\r\n\r\n", {}, True),
+        (b"HTTP/1.1 401 Login\r\n\r\n", {}, True),
+        (b"HTTP/1.1 401 Login\r\n\r\n", {"check": {"path": "/"}}, False),
         (b"HTTP/1.1 503 Broken\r\n\r\n", {}, False),
         (b"200 220\r\n", {}, False),
         (b"", {}, False),
@@ -81,4 +84,6 @@ def test_server_may_use_tls(tmp_path: Path, answer: bytes, expected: bool) -> No
 
 def test_request_is_that_of_the_settings() -> None:
     settings = {"check": {"method": "GET", "path": "/ready"}}
-    assert asyncio.run(check(b"HTTP/1.0 200 OK\r\n\r\n", settings)) == (True, b"GET /ready HTTP/1.0\r\n\r\n")
+    has_passed, request = asyncio.run(check(b"HTTP/1.0 200 OK\r\n\r\n", settings))
+    assert has_passed
+    assert request.startswith(b"GET /ready HTTP/1.0\r\n")

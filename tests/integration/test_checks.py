@@ -1,0 +1,75 @@
+"""What the health check asks, what passes, and how a failure is reported."""
+
+import re
+from urllib.request import urlopen
+
+import pytest
+
+from tests.support.balancer import ADMIN_PORT, Balancer
+from tests.support.web_server import WebServer
+
+
+@pytest.fixture(scope="module")
+def balancer(tmp_path_factory):
+    with Balancer(tmp_path_factory.mktemp("checks")) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def web(balancer):
+    node = balancer.add_web()
+    yield node
+    balancer.remove(node)
+
+
+def configure(balancer, **service):
+    worker = balancer.known_worker
+    balancer.write_settings({"services": [{"name": "nodes", **service}]})
+    balancer.wait_other_worker(worker)
+    balancer.wait_converged()
+
+
+def down_reason(balancer):
+    (row,) = balancer.daemon.status()["services"][0]["servers"]
+    return row["down_reason"]
+
+
+def test_failure_names_request_and_status_and_status_decides_what_passes(balancer, web):
+    configure(balancer, check={"path": "/check", "interval_s": 0.2})
+    balancer.wait_served(web)
+    mark = balancer.daemon.mark()
+    web.server.break_checks()
+    reason = "health check failed: GET /check returned 503"
+    assert balancer.daemon.wait_event("server.down", mark)["reason"] == reason
+    balancer.until(lambda: down_reason(balancer) == reason, "the status to name it")
+    configure(balancer, check={"path": "/check", "status": [200, "5xx"]})
+    balancer.wait_served(web)
+
+
+def test_check_goes_to_its_own_port_also_for_a_server_added_at_run_time(balancer):
+    probe = WebServer.start()
+    try:
+        configure(balancer, check={"port": probe.port, "interval_s": 0.2})
+        worker, node = balancer.known_worker, balancer.add_web(probe.address)
+        balancer.wait_served(node)
+        assert balancer.known_worker == worker
+    finally:
+        probe.kill()
+    balancer.until(lambda: "GET /: connection refused" in down_reason(balancer), "the check of the other port to fail")
+    balancer.remove(node)
+
+
+def test_retries_of_a_service_bound_the_deliveries_and_are_counted(balancer, web):
+    configure(balancer, retries=2)
+    balancer.wait_served(web)
+    balancer.until(lambda: counted_retries(balancer) is not None, "the first reading")
+    assert balancer.get(path="/die")[0] == 502
+    assert balancer.get(path="/deaths")[1] == "3"
+    balancer.until(lambda: counted_retries(balancer) == 2, "the retries to be counted")
+
+
+def counted_retries(balancer):
+    with urlopen(f"http://{balancer.address}:{ADMIN_PORT}/metrics", timeout=30) as response:
+        found = re.search(r'rosterd_retries_total{service="nodes"} (.+)', response.read().decode())
+    return float(found[1]) if found else None

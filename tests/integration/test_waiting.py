@@ -1,0 +1,76 @@
+"""With `wait_for_server_s`, requests wait for a server instead of getting 503."""
+
+import http.client
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.runtime_api.show_stat import SHOW_SERVER_STAT, parse_sessions
+from tests.support.balancer import Balancer
+from tests.support.web_server import WebServer
+
+SERVICE = {"name": "nodes", "wait_for_server_s": 80, "max_waiting": 4}
+BRIEF = {"name": "brief", "match": {"role": "none"}, "hosts": ["brief.example"], "wait_for_server_s": 0.2}
+
+
+@pytest.fixture
+def balancer(tmp_path):
+    with Balancer(tmp_path, {"services": [SERVICE, BRIEF]}) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def clients(balancer):
+    with ThreadPoolExecutor(8) as pool:
+        yield lambda *methods: [pool.submit(send, balancer, method) for method in methods]
+        balancer.haproxy.stop()
+
+
+def send(balancer, method):
+    connection = http.client.HTTPConnection(balancer.address, balancer.haproxy.port, timeout=90)
+    try:
+        connection.request(method, "/", b"" if method == "POST" else None)
+        return connection.getresponse().status
+    finally:
+        connection.close()
+
+
+def wait_until_waiting(balancer, number):
+    def waiting():
+        return parse_sessions(balancer.haproxy.ask(SHOW_SERVER_STAT))["nodes", WAIT_SERVER]
+
+    balancer.until(lambda: waiting() == number, f"{number} requests to wait")
+
+
+def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(balancer, clients):
+    requests = clients("GET", "POST", "GET", "POST")
+    wait_until_waiting(balancer, 4)
+    assert send(balancer, "GET") == 503
+    assert balancer.get("brief.example")[0] == 503
+    balancer.until(lambda: balancer.daemon.status()["services"][0]["waiting"] == 4, "the status to show them")
+    service = balancer.daemon.status()["services"][0]
+    assert (service["serving"], service["template_servers"]) == (0, [])
+
+    worker = balancer.known_worker
+    balancer.write_settings({"proxy": {"client_timeout_s": 77, "hard_stop_after_s": 90}})
+    balancer.wait_other_worker(worker)
+    wait_until_waiting(balancer, 4)
+    balancer.add_web()
+    assert [each.result() for each in requests] == [200] * 4
+
+
+def test_requests_wait_for_the_restart_of_the_only_server_while_the_daemon_is_down(balancer, clients):
+    """HAProxy has not noticed the stop yet, so the first request is sent to the server."""
+    web = balancer.add_web()
+    balancer.wait_served(web)
+    balancer.daemon.end()
+    web.server.kill()
+    requests = clients("POST", "GET")
+    wait_until_waiting(balancer, 2)
+    again = WebServer.start(web.address, web.server.port)
+    try:
+        assert [each.result() for each in requests] == [200, 200]
+    finally:
+        again.kill()
