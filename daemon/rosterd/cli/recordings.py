@@ -71,7 +71,8 @@ def replay(file: str, assignments: Sequence[str], show: Callable[[Mapping[str, A
 
 
 def _damaged(label: str, error: Exception) -> RecordingError:
-    return RecordingError(f"{label}: a decision lacks something, or has it in another form: {error!r:.500}")
+    cause = " ".join(repr(error).split()).partition(" [type=")[0]  # pydantic appends the value and a link
+    return RecordingError(f"{label}: a decision lacks something, or has it in another form: {cause:.300}")
 
 
 def answer_of(result: Replay) -> Mapping[str, Any]:

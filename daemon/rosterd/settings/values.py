@@ -28,7 +28,7 @@ PositiveSeconds = Annotated[float, Field(ge=0.001, le=86400)]
 Port = Annotated[int, Field(ge=1, le=65535)]
 """A TCP port."""
 
-MAX_SERVICES = 5_000
+MAX_SERVICES = 10_000
 
 
 def _few_services(services: object) -> object:

@@ -1,4 +1,4 @@
-"""Text and JSON that a user supplies, read with bounded memory. docs/limits.md lists the limits.
+"""Text, JSON and TOML that a user supplies, read with bounded memory. docs/limits.md lists the limits.
 
 Text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
 """
@@ -10,14 +10,19 @@ import errno
 import io
 import json
 import os
+import re
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+import tomllib
+import unicodedata
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import IO, Any, cast
 
 MIB = 1024 * 1024
 STDIN = "-"
 
+MAX_SETTINGS_BYTES = 4 * MIB
+MAX_DEPTH = 32
 MAX_JSON_TOKENS = 4_000_000
 """Brackets, commas and colons in one document. Each costs up to 100 bytes when parsed, which size alone hides."""
 
@@ -78,7 +83,30 @@ def parse_json(text: str) -> Any:  # noqa: ANN401  any JSON value
     """Return the value of a JSON document. Raises ValueError, also if it is too complex to parse."""
     if len(text) > MAX_JSON_TOKENS and sum(map(text.count, "[{,:")) > MAX_JSON_TOKENS:
         raise ValueError(f"it has more than {MAX_JSON_TOKENS:,} keys and values")
+    return _shallow(json.loads, text)
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the keys of a TOML document. Raises ValueError, also if it is too complex to parse."""
     try:
-        return json.loads(text)
-    except RecursionError:
-        raise ValueError("its lists or objects are nested too deeply") from None
+        return cast("dict[str, Any]", _shallow(tomllib.loads, text))
+    except tomllib.TOMLDecodeError as error:
+        # Text pasted from a web page has no-break spaces and curly quotes, which look like the right characters.
+        if place := re.search(r"at line (\d+), column (\d+)", str(error)):
+            char = text.split("\n")[int(place[1]) - 1][int(place[2]) - 1 :][:1]
+            if not char.isascii():
+                name = unicodedata.name(char, "an invisible character").lower()
+                raise ValueError(f"{error}: found {name} (U+{ord(char):04X}); retype it in plain ASCII") from None
+        raise
+
+
+def _shallow(parse: Callable[[str], object], text: str) -> object:
+    """Parse a document that later code can walk recursively."""
+    with suppress(RecursionError):
+        level = [value := parse(text)]
+        for _ in range(MAX_DEPTH + 1):
+            containers = [each for each in level if isinstance(each, (dict, list))]
+            if not containers:
+                return value
+            level = [inner for each in containers for inner in (each.values() if isinstance(each, dict) else each)]
+    raise ValueError(f"it is nested more than {MAX_DEPTH} levels deep")
