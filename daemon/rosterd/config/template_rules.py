@@ -15,6 +15,7 @@ Pure. The template is rendered without servers and with samples of every kind, a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
@@ -118,7 +119,15 @@ def broken_rules(
     for each in found:
         place = _place(each.text, template)
         sentences.setdefault((each.key, place), _sentence(each, place))
-    return tuple(sentences.values())[:MAX_RULES_SHOWN]
+    return (*_trailing_whitespace(template), *sentences.values())[:MAX_RULES_SHOWN] if sentences else ()
+
+
+def _trailing_whitespace(template: Template) -> Iterator[str]:
+    """Yield the invisible cause of many broken rules: Jinja drops a line break only directly after a tag."""
+    for file in (template, *template.parts):
+        if found := re.search(r"(?m)(?<![+-])%\}[ \t]+$", file.source):
+            line = file.source.count("\n", 0, found.start()) + 1
+            yield f"{file.label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
 
 
 def _samples_of(services: Iterable[ServiceSettings]) -> Mapping[str, tuple[Server, ...]]:
