@@ -1,8 +1,9 @@
-"""`rosterd init`: makes a machine with the Debian packages a balancer of a cluster.
+"""`rosterd init`: makes a machine a balancer of a cluster.
 
 `obstacle` decides whether the machine can become one, `first_settings` has the questions in a terminal, and
-`balancer_setup` changes the machine. An HAProxy that serves clients by a file of its own is not taken over: the
-operator stops it first. `rosterd-node` sets up the Serf agent, and prints its own errors.
+`balancer_setup` changes the machine, after `wheel_install` if the Debian packages are absent. An HAProxy that serves
+clients by a file of its own is not taken over: the operator stops it first. `rosterd-node` sets up the Serf agent, and
+prints its own errors.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from typing import Final
 import psutil
 import typer
 
-from rosterd.cli import file_check, shared_address
+from rosterd.cli import file_check, shared_address, wheel_install
 from rosterd.cli.balancer_setup import (
     DROP_IN,
     NODE_COMMAND,
@@ -38,18 +39,12 @@ from rosterd.errors import SetupRefused
 from rosterd.paths import SETTINGS_FILE
 from rosterd.settings import ServiceSettings, Settings, load
 from rosterd.system.interfaces import read_addresses
+from rosterd.system.regular_file import read_text
 
 ROOT: Final = Path("/")
 DEFAULTS: Final = Path("/etc/default/haproxy")
 OVERRIDING: Final = ("CONFIG=", "EXTRAOPTS=", "PIDFILE=")
 """Beginnings of the lines in `DEFAULTS` that take precedence over the drop-in."""
-
-WITHOUT_PACKAGES: Final = f"""\
-this needs the units, the user and the command rosterd-node of the Debian packages:
-  apt install ./rosterd_*.deb ./rosterd-node_*.deb
-A machine that takes no Debian packages is set up by hand (docs/install-by-hand.md), from the settings and units in
-  {sys.prefix}/share/rosterd"""
-"""The answer to an installation from a wheel."""
 
 ELSEWHERE: Final = ("192.0.2.1", 9)
 """An address that no machine has: packets to it would take the default route. None is sent."""
@@ -99,19 +94,21 @@ def init(
     shared: SharedAddress | None,
 ) -> int:
     """Make this machine a balancer of a new cluster, or of the one whose token is at `token_source`: - or @FILE."""
-    _require_package()
+    share = _share()
     if os.geteuid() != 0:
         raise SetupRefused("this changes services and files of the machine: run it as root")
     file = settings_file or SETTINGS_FILE
-    loaded, choices = load(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
     with undone_on_failure() as undo:
-        setup = BalancerSetup(loaded.proxy.config_file, undo)
+        if not _is_packaged():
+            wheel_install.install_balancer(undo)
+        loaded, choices = load(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
+        setup = BalancerSetup(loaded.proxy.config_file, undo, share=share)
         if sys.stdin.isatty() and sys.stdout.isatty() and not setup.has_begun:
             choices = ask(choices, loaded, addresses(), input)
         loaded = _write_settings(file, choices, loaded, undo)
         with closing(RenderChild()) as child:
             file_check.check(file, child)
-        keepalived = None if shared is None else _keepalived(shared, loaded)
+        keepalived = None if shared is None else _keepalived(shared, loaded, share)
         if not setup.haproxy_is_ours() and (found := obstacle(_ports_of(loaded), _ports_in_use(), _text(DEFAULTS))):
             raise SetupRefused(found)
         setup.run((*_action(token_source), *_node_options(name, choices)))
@@ -122,9 +119,7 @@ def init(
     typer.echo("this machine is a balancer; `rosterd status` shows what it serves")
     token = subprocess.run([NODE_COMMAND, "token"], stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603
     if token.returncode == 0 and loaded.services:
-        typer.echo(
-            "\nOn each web node, with the package rosterd-node, as root (the line has a secret, for 24 hours):\n"
-        )
+        typer.echo("\nOn each web node, with rosterd-node installed, as root (the line has a secret, for 24 hours):\n")
         typer.echo(f"  {line_for_nodes(token.stdout.strip(), loaded.services[0])}")
     return 0
 
@@ -137,14 +132,18 @@ def show(
     shared: SharedAddress | None,
 ) -> int:
     """Print every file that `init` would write; secrets are left out."""
-    _require_package()
-    file = settings_file or SETTINGS_FILE
-    text, choices = _text(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
-    if (new_text := _with_choices(text, choices, load(settings_file))) != text:
-        _print_file(file, new_text)
-    _print_file(ROOT / DROP_IN, _text(ROOT / PACKAGED))
+    share, file = _share(), settings_file or SETTINGS_FILE
+    of_wheel = () if _is_packaged() else (*wheel_install.node_files(), *wheel_install.balancer_files())
+    files = {each.path: each.text for each in of_wheel if each.is_due}
+    loaded = load(share / file.name if file in files else settings_file)
+    text, choices = files.get(file) or _text(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
+    if (new_text := _with_choices(text, choices, loaded)) != text:
+        files[file] = new_text
+    files[ROOT / DROP_IN] = _text(share / Path(PACKAGED).name)
     if shared is not None:
-        _print_file(ROOT / shared_address.CONFIGURATION, _keepalived(shared, load(settings_file)))
+        files[ROOT / shared_address.CONFIGURATION] = _keepalived(shared, loaded, share)
+    for path, content in files.items():
+        _print_file(path, content)
     sys.stdout.flush()
     command = (NODE_COMMAND, *_action(token_source), "--dry-run", *_node_options(name, choices))
     return subprocess.run(command, check=False).returncode  # noqa: S603  a program of this machine, by name
@@ -197,9 +196,10 @@ def _with_choices(text: str, choices: Choices, loaded: Settings) -> str:
     return text
 
 
-def _keepalived(shared: SharedAddress, loaded: Settings) -> str:
-    packaged, present = (_text(ROOT / name) for name in (shared_address.PACKAGED, shared_address.CONFIGURATION))
-    return shared_address.configuration(shared, loaded, packaged, present)
+def _keepalived(shared: SharedAddress, loaded: Settings, share: Path) -> str:
+    of_package = ROOT / shared_address.PACKAGED
+    packaged = _text(share / of_package.name).replace(str(of_package.parent), str(share))
+    return shared_address.configuration(shared, loaded, packaged, _text(ROOT / shared_address.CONFIGURATION))
 
 
 def _action(token_source: str | None) -> tuple[str, ...]:
@@ -213,9 +213,17 @@ def _node_options(name: str | None, choices: Choices) -> tuple[str, ...]:
     return tuple(word for option, value in given if value for word in (option, value))
 
 
-def _require_package() -> None:
-    if not (ROOT / PACKAGED).exists():
-        raise SetupRefused(WITHOUT_PACKAGES)
+def _is_packaged() -> bool:
+    return (ROOT / PACKAGED).exists()
+
+
+def _share() -> Path:
+    """Return the folder of the shipped files: that of the Debian package, else that of the wheel."""
+    if _is_packaged():
+        return (ROOT / PACKAGED).parent
+    wheel_install.shipped(Path(PACKAGED).name)
+    os.environ["PATH"] = f"{wheel_install.BIN}:{os.environ.get('PATH', os.defpath)}"  # for this wheel's rosterd-node
+    return wheel_install.SHARE
 
 
 def _ports_of(loaded: Settings) -> list[int]:
@@ -229,7 +237,7 @@ def _ports_in_use() -> list[PortInUse]:
 
 def _text(path: Path) -> str:
     try:
-        return path.read_text(encoding="utf-8")
+        return read_text(path)
     except FileNotFoundError:
         return ""
 

@@ -1,4 +1,4 @@
-"""The steps by which a machine with the Debian packages becomes a balancer, and how each is undone.
+"""The steps by which a machine with rosterd's units becomes a balancer, and how each is undone.
 
 Rules:
 
@@ -39,11 +39,12 @@ POLL_S: Final = 0.1
 class BalancerSetup:
     """One run of the steps. `undo` gets the callbacks that restore the machine; `root` is the folder of its files."""
 
-    def __init__(self, config_file: Path, undo: ExitStack, root: Path = Path("/")) -> None:
-        """Take the file that the daemon writes for HAProxy; nothing is changed yet."""
+    def __init__(self, config_file: Path, undo: ExitStack, root: Path = Path("/"), share: Path | None = None) -> None:
+        """Take the file that the daemon writes for HAProxy, and the folder of shipped files; nothing is changed yet."""
         self._config_file = config_file
         self._undo = undo
-        self._packaged, self._drop_in = root / PACKAGED, root / DROP_IN
+        self._packaged = share / Path(PACKAGED).name if share else root / PACKAGED
+        self._drop_in = root / DROP_IN
         self._agent_settings = root / AGENT_SETTINGS
         self._keepalived = root / CONFIGURATION
 

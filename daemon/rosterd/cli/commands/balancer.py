@@ -59,7 +59,7 @@ def init(  # noqa: PLR0913  typer makes an option of each parameter
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print the files that would be written")] = False,
 ) -> int:
-    """Make this machine a balancer of a new cluster, or of the one that `--join` names; needs the Debian package.
+    """Make this machine a balancer of a new cluster, or of the one that `--join` names; needs systemd.
 
     In a terminal, the first run asks for each value that no option gives.
     """
