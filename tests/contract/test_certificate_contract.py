@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,14 +12,14 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from rosterd.certificates.certificate import Certificate
-from rosterd.certificates.changes import CopyChange, Loaded, path_of
-from rosterd.certificates.copies import write_copies
+from rosterd.certificates.changes import CopyChange, Loaded, changes_of_copies, path_of
+from rosterd.certificates.copies import read_copies, write_copies
 from rosterd.certificates.pem import read_certificate
 from rosterd.certificates.runtime import CertificateRefused, change_certificate, loaded_certificates
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from tests.support.authority import authority
-from tests.support.haproxy_process import HAProxyProcess, version_under_test
+from tests.support.haproxy_process import HAProxyProcess
 
 AUTHORITY = authority()
 INTERMEDIATE = AUTHORITY.issue_authority("Intermediate")
@@ -44,10 +44,10 @@ class Running:
 
 
 @contextmanager
-def running(directory: Path) -> Iterator[Running]:
-    """Start HAProxy with only the default certificate, like a balancer without certificates."""
+def running(directory: Path, sites: Mapping[str, Certificate]) -> Iterator[Running]:
+    """Start HAProxy with these copies and the placeholder as its default certificate."""
     haproxy, copies = HAProxyProcess(directory), directory / "tls"
-    write_copies(copies, {}, {})
+    write_copies(copies, sites, changes_of_copies(sites, {}))
     bind = f"bind {haproxy.address}:8443 ssl crt {copies / DEFAULT_CERTIFICATE} crt {copies / CERTIFICATES}"
     haproxy.config.write_text(haproxy.text("s", "frontend tls", f"    {bind}"), encoding="utf-8")
     haproxy.start()
@@ -60,7 +60,7 @@ def running(directory: Path) -> Iterator[Running]:
 @pytest.fixture
 def haproxy(tmp_path: Path) -> Iterator[Running]:
     """Start HAProxy."""
-    with running(tmp_path) as found:
+    with running(tmp_path, {}) as found:
         yield found
 
 
@@ -69,11 +69,11 @@ def test_certificate_is_added_replaced_and_removed(haproxy: Running) -> None:
     assert list(before) == [DEFAULT_CERTIFICATE]
     for change, certificate in (CopyChange.ADD, FIRST), (CopyChange.REPLACE, SECOND):
         haproxy.change(PATH, change, certificate)
-        assert haproxy.loaded() == {**before, PATH: Loaded(certificate.fingerprint, 2)}
+        assert haproxy.loaded() == {**before, PATH: Loaded(certificate.serial, (certificate.fingerprint, 2))}
     haproxy.change(PATH, CopyChange.REMOVE)
     assert haproxy.loaded() == before
     haproxy.change(DEFAULT_CERTIFICATE, CopyChange.REPLACE, FIRST)
-    assert haproxy.loaded() == {DEFAULT_CERTIFICATE: Loaded(FIRST.fingerprint, 2)}
+    assert haproxy.loaded() == {DEFAULT_CERTIFICATE: Loaded(FIRST.serial, (FIRST.fingerprint, 2))}
 
 
 def test_certificate_that_haproxy_cannot_use_is_refused_and_changes_nothing(haproxy: Running) -> None:
@@ -89,18 +89,37 @@ def test_certificate_that_haproxy_cannot_use_is_refused_and_changes_nothing(hapr
     haproxy.change(PATH, CopyChange.ADD, FIRST)
 
 
-def test_certificate_that_is_too_long_for_a_command_is_not_invalid(haproxy: Running) -> None:
-    """HAProxy 3.2 and newer have no such limit."""
-    issuer = AUTHORITY
-    for number in range(40):
-        issuer = issuer.issue_authority(f"Authority {number}")
-    long = read_certificate(issuer.issue("www.example.org").bundle)
-    before = haproxy.loaded()
-    if version_under_test() < (3, 2):
-        with pytest.raises(CertificateRefused, match=r"tune\.bufsize") as refused:
-            haproxy.change(PATH, CopyChange.ADD, long)
-        assert not refused.value.is_invalid
-        assert haproxy.loaded() == before
-    else:
-        haproxy.change(PATH, CopyChange.ADD, long)
-        assert haproxy.loaded() == {**before, PATH: Loaded(long.fingerprint, 41)}
+def test_large_certificates_are_recognised_without_a_crash_of_haproxy(tmp_path: Path) -> None:
+    """HAProxy 2.6 crashes if its buffer ends within the fingerprint that it shows: these sizes are around that point."""
+    sites = {path_of(f"{more}.pem"): with_names(185, more) for more in range(40, 140, 3)}
+    sites |= {path_of("small.pem"): with_names(130), DEFAULT_CERTIFICATE: with_names(440)}
+    with running(tmp_path, sites) as haproxy:
+        loaded = haproxy.loaded()
+        assert read_copies(haproxy.directory) == sites
+    assert loaded.keys() == sites.keys()
+    for path, certificate in sites.items():
+        assert loaded[path].matches(certificate)
+        assert not loaded[path].matches(FIRST)
+        assert loaded[path].expires_at == certificate.expires_at
+
+
+def test_largest_certificate_for_the_runtime_api_is_taken(haproxy: Running) -> None:
+    largest = next(each for each in map(with_names, range(140, 0, -1)) if not each.is_large)
+    haproxy.change(PATH, CopyChange.ADD, largest)
+    assert haproxy.loaded()[PATH] == Loaded(largest.serial, (largest.fingerprint, 2))
+
+
+def test_large_copy_of_an_earlier_release_is_recognised_by_its_serial(tmp_path: Path) -> None:
+    """It has no marker, and HAProxy cuts its response before the fingerprint."""
+    large = with_names(440)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Certificate, "is_large", False)
+        with running(tmp_path, {PATH: large}) as haproxy:
+            loaded = haproxy.loaded()[PATH]
+    assert loaded == Loaded(large.serial, None)
+    assert (loaded.matches(large), loaded.matches(FIRST)) == (True, False)
+
+
+def with_names(long: int, short: int = 0) -> Certificate:
+    names = [f"{'h' * 60}.{number:03}.example.org" for number in range(long)] + ["a.b"] * short
+    return read_certificate(INTERMEDIATE.issue("a", also=names).bundle)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import http.client
 import os
+import signal
 import socket
 import ssl
 import subprocess
 import threading
+import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,11 +21,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from rosterd.certificates.pem import read_certificate
-from tests.support.authority import authority
+from tests.support.authority import Issued, authority
 from tests.support.balancer import Balancer, replace
 from tests.support.certificate import Certificate
 from tests.support.handshake import certificate_shown
-from tests.support.haproxy_process import version_under_test
 from tests.support.web_server import WebServer
 
 DEPLOY_HOOK = Path(__file__).parents[2] / "haproxy" / "standalone" / "deploy-certificate"
@@ -77,6 +78,16 @@ class Site:
         """Wait until clients receive this certificate."""
         wanted = ssl.PEM_cert_to_DER_cert(certificate.certificate.read_text(encoding="ascii"))
         self.balancer.until(lambda: self.shown(name) == wanted, f"the new certificate of {name}")
+
+    def wait_issued(self, name: str, issued: Issued) -> None:
+        """Wait until HTTPS is on, and clients receive this certificate."""
+
+        def is_shown() -> bool:
+            with suppress(ConnectionError):
+                return self.shown(name) == issued.der
+            return False
+
+        self.balancer.until(is_shown, f"the certificate of {name}", within=60.0)
 
     def row(self, file: str) -> dict[str, object]:
         """Return a file's row in the status."""
@@ -207,6 +218,7 @@ def test_certificate_that_haproxy_cannot_use_changes_nothing(tmp_path: Path, mon
         rejected = site.balancer.daemon.wait_event("site_certificate.rejected", within=30.0)
         assert "HAProxy refuses it: " in rejected["error"]
         assert (site.shown("site.example"), site.balancer.running().pid) == (before, worker)
+        assert site.balancer.daemon.command("check").returncode != 0
         site.balancer.write_settings({"proxy": {"client_timeout_s": 33}})
         site.balancer.wait_other_worker(worker)
         assert site.shown("site.example") == before
@@ -323,14 +335,97 @@ def test_balancer_starts_without_any_certificate(tmp_path: Path) -> None:
     with site.balancer:
         site.balancer.start()
         site.balancer.wait_ready()
-        worker = site.balancer.running().pid
+        assert site.balancer.get()[0] == 503, "no server yet, and no redirect to the placeholder"
         certificate = site.make("site.example")
         site.put("site.pem", certificate)
         site.wait_shown("site.example", certificate)
-        assert site.balancer.running().pid == worker
+        site.balancer.until(lambda: site.balancer.get()[0] == 301, "the redirect", within=60.0)
 
 
-@pytest.mark.parametrize("client", ["certbot", "lego"])
+def test_http_site_keeps_serving_until_check_accepts_the_folder(tmp_path: Path) -> None:
+    """A restart does not apply the edit either. Then certbot's folders work, and so do renewals in them."""
+    site, issuer = Site(tmp_path), authority()
+    balancer, daemon, tls = site.balancer, site.balancer.daemon, site.balancer.settings.pop("tls")
+    first, second, third = (issuer.issue("site.example") for _ in range(3))
+    first.save_as_certbot(tmp_path, "site.example")
+    key = tmp_path / "archive/site.example/privkey1.pem"
+    key.write_bytes(second.key_pem)
+    balancer.write_settings()
+    with balancer:
+        balancer.start()
+        balancer.wait_served(balancer.add_web())
+        worker = balancer.running().pid
+        balancer.write_settings({"tls": tls | {"certificates": str(tmp_path / "live/site.example")}})
+        error, checked = daemon.wait_event("config.candidate_rejected")["error"], daemon.command("check")
+        assert "site.example/fullchain.pem: the key is not that of" in error
+        assert (checked.returncode, error.splitlines()[-1].strip() in checked.stderr) == (3, True)
+        mark = daemon.mark()
+        balancer.restart_daemon()
+        assert daemon.wait_event("config.candidate_rejected", mark)["error"] == error
+        assert (balancer.get()[0], balancer.running().pid) == (200, worker)
+
+        key.write_bytes(first.key_pem)
+        os.kill(daemon.pid, signal.SIGHUP)  # it would try again by itself, later
+        site.wait_issued("site.example", first)
+        balancer.until(lambda: balancer.get()[0] == 301, "the redirect")
+        second.save_as_certbot(tmp_path, "site.example")
+        site.wait_issued("site.example", second)
+
+        balancer.write_settings({"tls": tls | {"certificates": str(tmp_path / "live")}})
+        balancer.until(lambda: site.row("site.example"), "the subfolder in the status")
+        third.save_as_certbot(tmp_path, "site.example")
+        site.wait_issued("site.example", third)
+
+
+def test_wildcard_takes_over_when_a_certificate_expires(site: Site) -> None:
+    """HAProxy alone prefers the expired one: it has the exact name and an ECDSA key, and is loaded first."""
+    issuer, balancer = authority(), site.balancer
+    wildcard = issuer.issue("*.shop.example", key=rsa.generate_private_key(65537, 2048))
+    replace(site.folder / "z.pem", wildcard.bundle.decode())
+    site.wait_issued("www.shop.example", wildcard)
+    exact = issuer.issue("www.shop.example", days=(-0.5, 8 / 86400))
+    replace(site.folder / "a.pem", exact.bundle.decode())
+    site.wait_issued("www.shop.example", exact)
+    site.wait_issued("www.shop.example", wildcard)
+    assert time.time() >= exact.certificate.not_valid_after_utc.timestamp()
+    worker = balancer.running().pid
+    balancer.write_settings({"proxy": {"client_timeout_s": 33}})
+    balancer.wait_other_worker(worker)
+    assert site.shown("www.shop.example") == wildcard.der
+    assert site.shown("unknown.example") == site.shown("site.example")
+    assert site.row("a.pem") == {}
+
+
+def test_certificate_with_440_names_holds_up_no_renewal(site: Site) -> None:
+    """Its own renewal needs a reload, which is put off here: the status has the certificate that clients get."""
+    issuer, balancer, name = authority(), site.balancer, "many.example"
+    names = [f"customer-{number:09}.example.org" for number in range(439)]
+    first, second = (issuer.issue(name, days=(-1, days), also=names) for days in (30, 60))
+    replace(site.folder / "many.pem", first.bundle.decode())
+    site.wait_issued(name, first)
+    balancer.until(lambda: site.row("many.pem").get("error") == "", "the status to show it as loaded")
+    balancer.wait_converged()
+    worker, mark = balancer.running().pid, balancer.daemon.mark()
+    balancer.write_settings({"reload": {"min_interval_s": 600}})
+    balancer.daemon.wait_event("config.candidate_loaded", mark)
+    for big in first, second:
+        renewed = issuer.issue("site.example")
+        replace(site.folder / "many.pem", big.bundle.decode())
+        replace(site.folder / "site.pem", renewed.bundle.decode())
+        site.wait_issued("site.example", renewed)
+    assert "HAProxy has not loaded it" in balancer.until(lambda: str(site.row("many.pem")["error"]), "the reason")
+    assert site.row("many.pem")["expires_at"] == f"{first.certificate.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}"
+    assert (site.shown(name), balancer.running().pid) == (first.der, worker)
+    balancer.write_settings()
+    balancer.restart_daemon()  # the next one finds the difference too
+    site.wait_issued(name, second)
+    balancer.until(lambda: not site.row("many.pem")["error"], "the status to show it as loaded")
+    assert site.row("many.pem")["expires_at"] == f"{second.certificate.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}"
+    (site.folder / "many.pem").unlink()
+    site.wait_issued(name, renewed)
+
+
+@pytest.mark.parametrize("client", ["certbot", "lego 4", "lego 5"])
 def test_deploy_hook_puts_a_certificate_into_the_folder(client: str, tmp_path: Path) -> None:
     """The file has certificate, chain and key, and only its group may read it."""
     issued = authority().issue_authority("Intermediate").issue("www.example.org")
@@ -339,9 +434,12 @@ def test_deploy_hook_puts_a_certificate_into_the_folder(client: str, tmp_path: P
     chain, key = live / "fullchain.pem", live / "privkey.pem"
     chain.write_bytes(issued.pem + issued.chain)
     key.write_bytes(issued.key_pem)
+    lego = live / "www.example.org.crt"
+    lego.symlink_to(chain)
     of_client = {
         "certbot": {"RENEWED_LINEAGE": str(live)},
-        "lego": {"LEGO_CERT_DOMAIN": live.name, "LEGO_CERT_PATH": str(chain), "LEGO_CERT_KEY_PATH": str(key)},
+        "lego 5": {"LEGO_HOOK_CERT_PATH": str(lego), "LEGO_HOOK_CERT_KEY_PATH": str(key)},
+        "lego 4": {"LEGO_CERT_DOMAIN": live.name, "LEGO_CERT_PATH": str(chain), "LEGO_CERT_KEY_PATH": str(key)},
     }
     group = {"TLS_CERTIFICATES": str(folder), "TLS_GROUP": str(os.getgid())}
     subprocess.run([DEPLOY_HOOK], env=os.environ | group | of_client[client], check=True)
@@ -352,8 +450,8 @@ def test_deploy_hook_puts_a_certificate_into_the_folder(client: str, tmp_path: P
 
 
 def test_certificate_that_haproxy_cannot_change_while_it_runs_is_one_reload(site: Site) -> None:
-    """HAProxy up to 3.0 takes no command as long as this chain."""
-    worker, mark = site.balancer.running().pid, site.balancer.daemon.mark()
+    """A command as long as this chain can crash HAProxy 2.6."""
+    mark = site.balancer.daemon.mark()
     issuer = authority()
     for number in range(40):
         issuer = issuer.issue_authority(f"Authority {number}")
@@ -362,12 +460,7 @@ def test_certificate_that_haproxy_cannot_change_while_it_runs_is_one_reload(site
     wanted = ssl.PEM_cert_to_DER_cert(issued.pem.decode())
     site.balancer.until(lambda: site.shown("site.example") == wanted, "the new certificate")
     site.balancer.wait_converged()
-    if version_under_test() < (3, 2):  # the new worker answers before the daemon has proven and logged the reload
-        site.balancer.until(lambda: site.balancer.daemon.events("proxy.reloaded", mark), "the reload to be logged")
-    reloads = site.balancer.daemon.events("proxy.reloaded", mark)
-    if version_under_test() < (3, 2):
-        site.balancer.daemon.only_event("site_certificate.needs_reload", mark)
-        assert [reason for reload in reloads for reason in reload["reasons"] if "site.pem" not in reason] == []
-        assert len(reloads) == 1
-    else:
-        assert (reloads, site.balancer.running().pid) == ([], worker)
+    site.balancer.daemon.wait_event("proxy.reloaded", mark)  # the new worker answers before the reload is logged
+    site.balancer.daemon.only_event("site_certificate.needs_reload", mark)
+    (reason,) = site.balancer.daemon.only_event("proxy.reloaded", mark)["reasons"]
+    assert "site.pem" in reason

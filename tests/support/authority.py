@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -58,13 +60,29 @@ class Issued:
         """All that HAProxy needs, in one file."""
         return self.pem + self.chain + self.key_pem
 
-    def issue(self, name: str, days: tuple[float, float] = (-1, 30), key: Key | None = None) -> Issued:
-        """Issue a certificate for a host name, valid for these days from now."""
-        return _issued(name, x509.SubjectAlternativeName([x509.DNSName(name)]), self, days, key)
+    def issue(
+        self, name: str, days: tuple[float, float] = (-1, 30), key: Key | None = None, also: Iterable[str] = ()
+    ) -> Issued:
+        """Issue a certificate for a host name, and `also` for others, valid for these days from now."""
+        return _issued(name, x509.SubjectAlternativeName(map(x509.DNSName, (name, *also))), self, days, key)
 
     def issue_authority(self, name: str) -> Issued:
         """Issue a certificate that may issue others."""
         return _issued(name, x509.BasicConstraints(ca=True, path_length=None), self)
+
+    def save_as_certbot(self, home: Path, name: str) -> None:
+        """Write the next version into `archive/NAME`, and point the links of `live/NAME` to it, one by one."""
+        live, archive = home / "live" / name, home / "archive" / name
+        for folder in live, archive:
+            folder.mkdir(parents=True, exist_ok=True)
+        for folder in live, live.parent:
+            (folder / "README").write_text("About these files.", encoding="ascii")
+        version = len(list(archive.glob("cert*"))) + 1
+        parts = {"cert": self.pem, "privkey": self.key_pem, "chain": self.chain, "fullchain": self.pem + self.chain}
+        for part, content in parts.items():
+            (archive / f"{part}{version}.pem").write_bytes(content)
+            (live / f"{part}.pem").unlink(missing_ok=True)
+            (live / f"{part}.pem").symlink_to(f"../../archive/{name}/{part}{version}.pem")
 
     def _key_pem(self, encryption: KeySerializationEncryption) -> bytes:
         return self.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)

@@ -3,21 +3,25 @@
 Rules:
 
 - A file that cannot be used changes nothing: the certificate that HAProxy has for it stays.
-- A new certificate has to be valid now. One that expires while it is in use stays until there is another one.
+- A new certificate has to be valid now. One that expires while it is in use stays until a valid one has any
+  of its hosts. HAProxy ignores dates: it prefers an exact name to a wildcard, ECDSA to RSA, and what it loaded first.
 - HAProxy shows the first one that it has loaded of several with the same name. So it gets none that another file has
   replaced: one with all of its names, the same type of key and a later beginning.
 - Clients that request an unknown name, or none, get a copy of one of the certificates. It has a place of its own, since
   HAProxy cannot remove its default certificate while it runs.
+- HAProxy 2.6 can crash when it is sent a large certificate, or asked to show one. So such a certificate changes by a
+  reload, and has a second copy, its marker: the name of the marker in HAProxy's list says which one is loaded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Container, Mapping
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
+from hashlib import blake2b
 
-from rosterd.certificates.certificate import BadCertificate, Certificate, CertificateFile, FileResult
+from rosterd.certificates.certificate import Certificate, CertificateFile, FileResult, KeyMissing
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 
 Copies = Mapping[str, Certificate]
@@ -26,10 +30,22 @@ Copies = Mapping[str, Certificate]
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A certificate that HAProxy runs with, as far as HAProxy shows it."""
+    """A certificate that HAProxy runs with, as far as HAProxy shows it.
 
-    fingerprint: str
-    chain_length: int
+    HAProxy cuts its response at one buffer, and the names come before fingerprint and chain. So `details` is None for
+    a large certificate that it has loaded without a marker, as from an earlier release.
+    """
+
+    serial: int | None
+    details: tuple[str, int] | None
+    """The fingerprint, and the length of the chain."""
+    expires_at: float | None = field(default=None, compare=False)
+    has_marker: bool = False
+
+    def matches(self, certificate: Certificate) -> bool:
+        """Return whether HAProxy shows no difference to this certificate."""
+        details = certificate.fingerprint, certificate.chain_length
+        return self.serial == certificate.serial if self.details is None else self.details == details
 
 
 class CopyChange(Enum):
@@ -46,11 +62,36 @@ class Wanted:
 
     copies: Copies
     files: tuple[CertificateFile, ...]
+    review_at: float = float("inf")
+    """The next time at which a certificate expires or becomes valid."""
 
 
 def path_of(file: str) -> str:
     """Return the path of the copy of a file."""
     return f"{CERTIFICATES}/{file}"
+
+
+MARKER = path_of("~")
+"""The beginning of the path of each marker. No file of the operator can have such a name."""
+
+
+def marker_of(path: str, certificate: Certificate) -> str:
+    """Return the path of the marker of a large copy."""
+    return f"{_marker_key(path)}~{certificate.fingerprint}~{certificate.chain_length}~{certificate.expires_at:.0f}"
+
+
+def loaded_by_markers(paths: Collection[str]) -> dict[str, Loaded]:
+    """Return what the markers among these paths say of the others."""
+    found: dict[str, Loaded] = {}
+    for path in paths:
+        if path.startswith(MARKER) and path.count("~") == 4:
+            key, fingerprint, chain_length, expires_at = path.rsplit("~", 3)
+            found[key] = Loaded(None, (fingerprint, int(chain_length)), float(expires_at), has_marker=True)
+    return {path: found[key] for path in paths if (key := _marker_key(path)) in found} if found else {}
+
+
+def _marker_key(path: str) -> str:
+    return MARKER + blake2b(path.encode(), digest_size=8).hexdigest()  # the name itself could be too long
 
 
 def wanted(found: Mapping[str, FileResult], copies: Copies, default: str | None, now: float) -> Wanted:
@@ -59,49 +100,79 @@ def wanted(found: Mapping[str, FileResult], copies: Copies, default: str | None,
     `found` has what each file is, `copies` what HAProxy has, `default` is the file for unknown names, and `now` is in
     seconds since 1970.
     """
-    chosen: dict[str, Certificate] = {}
+    known = {file: each for file, each in found.items() if isinstance(each, Certificate)}
+    errors = {file: _date_error(known[file], now) if file in known else str(each) for file, each in found.items()}
+    chosen = {file: each for file, each in known.items() if not errors[file]}
+    chosen |= {file: copies[path_of(file)] for file in found if errors[file] and path_of(file) in copies}
+    valid = {file: each for file, each in chosen.items() if each.is_valid_at(now)}
+    replaced = _replaced(known | chosen, valid, now)
+    names = {name.lower() for each in valid.values() for name in each.names}
+    wildcards = set(map(_wildcard_of, names))
+    in_use = {
+        file: chosen[file]
+        # An expired certificate is the default only if no other is left. *.pem were the only files in early releases.
+        for file in sorted(chosen, key=lambda file: (file not in valid, not file.endswith(".pem"), file))
+        if file not in replaced and (file in valid or not _competes(chosen[file], names, wildcards))
+    }
     rows: list[CertificateFile] = []
     for file, new in sorted(found.items()):
-        old = copies.get(path_of(file))
-        error = str(new) if isinstance(new, BadCertificate) else "" if new == old else _date_error(new, now)
-        certificate = old if error or isinstance(new, BadCertificate) else new
-        if certificate is None:
-            rows.append(CertificateFile(file, error=error))
-            continue
-        chosen[file] = certificate
-        rows.append(CertificateFile(file, certificate.names, certificate.expires_at, error))
+        if certificate := in_use.get(file):
+            error = "" if certificate == new else errors[file]
+            rows.append(CertificateFile(file, certificate.names, certificate.expires_at, error))
+        elif not (file in replaced and file in known) and not (
+            in_use and isinstance(new, KeyMissing) and new.is_optional
+        ):
+            rows.append(CertificateFile(file, error=errors[file]))
     if default is not None and default not in found:
         rows.append(CertificateFile(default, error="there is no such file, and tls.default_certificate names it"))
-    known = {file: each for file, each in found.items() if isinstance(each, Certificate)} | chosen
-    replaced = _replaced(known, chosen, now)
-    in_use = {file: certificate for file, certificate in chosen.items() if file not in replaced}
     result = {path_of(file): certificate for file, certificate in in_use.items()}
     named = replaced.get(default or "", default or "")
-    first = in_use.get(named) or next(iter(in_use.values()), None) or copies.get(DEFAULT_CERTIFICATE)
-    if first is not None:
-        result[DEFAULT_CERTIFICATE] = first
-    return Wanted(result, tuple(row for row in rows if row.file not in replaced))
+    if in_use:
+        result[DEFAULT_CERTIFICATE] = in_use.get(named) or next(iter(in_use.values()))
+    else:  # a folder with nothing but errors, such as the wrong one, removes no certificate
+        result = {path: each for path, each in copies.items() if found or path == DEFAULT_CERTIFICATE}
+    times = (time for each in (*known.values(), *chosen.values()) for time in (each.valid_from, each.expires_at))
+    return Wanted(result, tuple(rows), min((time for time in times if time > now), default=float("inf")))
 
 
-def _replaced(known: Mapping[str, Certificate], usable: Mapping[str, Certificate], now: float) -> Mapping[str, str]:
+def covers(names: Container[str], host: str) -> bool:
+    """Return whether one of these names, in lower case, is for a host; a wildcard stands for a single label."""
+    return host.lower() in names or _wildcard_of(host) in names
+
+
+def _wildcard_of(host: str) -> str:
+    return f"*.{host.lower().partition('.')[2]}"
+
+
+def _competes(certificate: Certificate, names: Container[str], wildcards: Container[str]) -> bool:
+    """Return whether a certificate shares a host with these names; `wildcards` are those that would cover them."""
+    return any(covers(names, name) or name.lower() in wildcards for name in certificate.names)
+
+
+def _replaced(known: Mapping[str, Certificate], valid: Mapping[str, Certificate], now: float) -> Mapping[str, str]:
     """Return the files that others have replaced, each with the newest of those."""
-    by_name: dict[tuple[str, str], list[str]] = {}
-    for file, certificate in usable.items():
-        if certificate.expires_at > now:
-            for name in certificate.names:
-                by_name.setdefault((certificate.key_type, name.lower()), []).append(file)
+    by_name: dict[str, list[str]] = {}
+    for file, certificate in valid.items():
+        for name in certificate.names:
+            by_name.setdefault(name.lower(), []).append(file)
     found: dict[str, str] = {}
-    for file, certificate in known.items():
-        others = by_name.get((certificate.key_type, certificate.names[0].lower()), ())
-        newer = [other for other in others if _replaces(usable[other], certificate)]
-        if newer:
-            found[file] = max(newer, key=lambda other: _age(usable[other]))
+    for file, old in known.items():
+        name = old.names[0].lower()
+        if old.is_valid_at(now):
+            others = [other for other in by_name.get(name, ()) if _replaces(valid[other], old)]
+        elif all(covers(by_name, each) for each in old.names):
+            others = by_name.get(name) or by_name[_wildcard_of(name)]
+        else:
+            continue
+        if others:
+            found[file] = max(others, key=lambda other: _age(valid[other]))
     return found
 
 
 def _replaces(new: Certificate, old: Certificate) -> bool:
-    names = {name.lower() for name in new.names}
-    return _age(new) > _age(old) and all(name.lower() in names for name in old.names)
+    if new.key_type != old.key_type or _age(new) <= _age(old):
+        return False
+    return set(map(str.lower, new.names)).issuperset(map(str.lower, old.names))
 
 
 def _age(certificate: Certificate) -> tuple[float, float]:
@@ -119,9 +190,9 @@ def changes_of_copies(wanted: Copies, copies: Copies) -> Mapping[str, CopyChange
 
 
 def hidden_changes(old: Copies, new: Copies) -> frozenset[str]:
-    """Return the copies that have changed in a part that HAProxy does not show, such as the certificates behind it."""
+    """Return the copies that have changed in a part that HAProxy may not show, such as the chain."""
     both = ((path, old[path], certificate) for path, certificate in new.items() if path in old)
-    return frozenset(path for path, before, after in both if before != after and _shown(before) == _shown(after))
+    return frozenset(path for path, before, after in both if before != after and before.serial == after.serial)
 
 
 def changes_of_haproxy(
@@ -132,13 +203,9 @@ def changes_of_haproxy(
     for path, certificate in copies.items():
         if path not in loaded:
             found[path] = CopyChange.ADD
-        elif path in hidden or loaded[path] != _shown(certificate):
+        elif path in hidden or not loaded[path].matches(certificate):
             found[path] = CopyChange.REPLACE
     return found | dict.fromkeys(sorted(loaded.keys() - copies.keys()), CopyChange.REMOVE)
-
-
-def _shown(certificate: Certificate) -> Loaded:
-    return Loaded(certificate.fingerprint, certificate.chain_length)
 
 
 def _date_error(certificate: Certificate, now: float) -> str:

@@ -5,14 +5,15 @@ Rules:
 - The copies on disk change first, HAProxy second: whatever happens between, HAProxy's next start has the right ones.
 - What HAProxy runs with is read, not remembered: a reload may have read older copies, so it is compared again.
 - A certificate that HAProxy refuses to change while it runs is one reload. One that it cannot use at all is a file with
-  a mistake.
+  a mistake. Neither holds up the other certificates.
+- The status shows a certificate once HAProxy has it, not once its copy is written.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from pathlib import Path
 
@@ -26,11 +27,12 @@ from rosterd.certificates.changes import (
     changes_of_copies,
     changes_of_haproxy,
     hidden_changes,
+    path_of,
     wanted,
 )
 from rosterd.certificates.copies import read_copies, write_copies
-from rosterd.certificates.folder import SUFFIX
-from rosterd.certificates.runtime import CertificateRefused, change_certificate, loaded_certificates
+from rosterd.certificates.folder import NOTHING_FOUND, unreadable
+from rosterd.certificates.runtime import CertificateRefused, change_certificate, loaded_certificates, require_small
 from rosterd.certificates.watched_folder import WatchedFolder
 from rosterd.config.settling import FileChange
 from rosterd.config.watcher import Watcher
@@ -76,6 +78,9 @@ class CertificateKeeper:
         """The changes of the copies that HAProxy is not known to have."""
         self._hidden: frozenset[str] = frozenset()
         """Those of them that a look at HAProxy would not find."""
+        self._target = Wanted({}, ())
+        self._stuck: Mapping[str, tuple[float | None, str]] = {}
+        """The copies that HAProxy did not take: when its own certificate expires, and its reason."""
         self._refused: dict[bytes, str] = {}
         """HAProxy's reasons against certificates that it cannot use, by a digest: their keys do not stay in memory."""
         self._reloaded_for: frozenset[Certificate | None] = frozenset()
@@ -89,7 +94,9 @@ class CertificateKeeper:
         if settings.tls == self._tls:
             return
         async with self._one_at_a_time:
-            self._tls, self._directory, self.files = settings.tls, settings.proxy.tls_dir, ()
+            self._tls, self._directory = settings.tls, settings.proxy.tls_dir
+            self._stuck = {}
+            self._show(Wanted({}, ()))
             path = self._tls.certificates
             if self._folder is None:  # without HTTPS, the operator may have deleted the copies
                 self._copies = self._accepted = {}
@@ -133,8 +140,9 @@ class CertificateKeeper:
         if (folder := self._folder) is None:  # the settings have changed meanwhile
             return
         await folder.watch_by(watcher)
-        # Time heals some mistakes, such as a certificate that is not valid yet.
-        if await folder.has_changed() or (folder.due_at is None and any(each.error for each in self.files)):
+        # An error may end without a change of a file, such as a full disk.
+        is_due = self.time_of_day() >= self._target.review_at or any(each.error for each in self._target.files)
+        if await folder.has_changed() or (folder.due_at is None and is_due):
             await self._follow_files(folder)
         if self._clock() >= self._ask_at:
             await self._follow_haproxy(folder)
@@ -144,6 +152,8 @@ class CertificateKeeper:
         look_at = next_time(now, LOOK_EVERY_S)
         if due_at is not None:
             look_at = min(look_at, max(due_at, now))
+        else:
+            look_at = min(look_at, now + self._target.review_at - self.time_of_day())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(look_at - now):
                 await self._noted.wait()
@@ -160,13 +170,13 @@ class CertificateKeeper:
             self._copies = await asyncio.to_thread(write_copies, self._directory, target.copies, changes)
         except OSError as error:
             reason = f"HAProxy's copies in {self._directory} cannot be written: {error.strerror}"
-            self._show((CertificateFile(str(folder.path), error=reason),))
+            self._show(Wanted(self._copies, (CertificateFile(str(folder.path), error=reason),)))
             return
         self._changes = {**self._changes, **changes}
         self._hidden |= hidden_changes(before, self._copies)
         if changes:
             self._ask_at = 0.0
-        self._show(target.files)
+        self._show(target)
 
     async def _wanted(self, folder: WatchedFolder) -> Wanted:
         """Return what HAProxy should have. A folder that cannot be read changes nothing."""
@@ -174,13 +184,13 @@ class CertificateKeeper:
         try:
             found = {file: self._unless_refused(result) for file, result in (await folder.read()).items()}
         except (OSError, FilesHang) as error:
-            reason = f"the folder cannot be read: {getattr(error, 'strerror', None) or error}"
-            rows = (each for each in self.files if each.file != str(folder.path))
+            reason = f"the folder {unreadable(error)}"
+            rows = (each for each in self._target.files if each.file != str(folder.path))
             return Wanted(self._accepted, (CertificateFile(str(folder.path), error=reason), *rows))
         if found:
             return wanted(found, self._accepted, default, now)
-        reason = f"no file in it ends in {SUFFIX}: clients get a certificate that they do not trust"
-        return Wanted(wanted({}, self._accepted, None, now).copies, (CertificateFile(str(folder.path), error=reason),))
+        row = CertificateFile(str(folder.path), error=NOTHING_FOUND)
+        return Wanted(wanted({}, self._accepted, None, now).copies, (row,))
 
     def _unless_refused(self, found: FileResult) -> FileResult:
         """Return the reason if HAProxy has refused the certificate, or else what was found."""
@@ -188,11 +198,12 @@ class CertificateKeeper:
             return BadCertificate(reason)
         return found
 
-    def _show(self, files: tuple[CertificateFile, ...]) -> None:
+    def _show(self, target: Wanted) -> None:
         """Take the state of the files, and log each new mistake once."""
-        known = {(each.file, each.error) for each in self.files}
-        self.files = files
-        for each in files:
+        known = {(each.file, each.error) for each in self._target.files}
+        self._target = target
+        self.files = tuple(self._served())
+        for each in target.files:
             if each.error and (each.file, each.error) not in known:
                 log.error(
                     "site_certificate.rejected",
@@ -201,46 +212,64 @@ class CertificateKeeper:
                     effect="HAProxy keeps the certificate that it has" if each.names else "HAProxy has none for it",
                 )
 
+    def _served(self) -> Iterator[CertificateFile]:
+        """Yield the files, each with the certificate that HAProxy has for it."""
+        for row in self._target.files:
+            path = path_of(row.file)
+            old = self._accepted.get(path)
+            if path in self._stuck:
+                expires_at, reason = self._stuck[path]
+                names = old.names if old and expires_at else ()
+                yield CertificateFile(row.file, names, expires_at, row.error or f"HAProxy has not loaded it: {reason}")
+            elif row.error or path not in self._changes:
+                yield row
+            elif old is not None:
+                yield CertificateFile(row.file, old.names, old.expires_at)
+
     # --- from the copies to HAProxy --------------------------------------------------------------------------------
 
     async def _follow_haproxy(self, folder: WatchedFolder) -> None:
         """Have HAProxy run with the copies. Without an answer, or without HTTPS yet, it reads them when it starts."""
-        worker = self._worker
+        worker, refusals = self._worker, dict[str, CertificateRefused]()
         try:
             loaded = await loaded_certificates(self._socket, self._directory)
             if DEFAULT_CERTIFICATE not in loaded:
                 self._accepted = self._copies
+                self.files = tuple(self._served())
                 return
             for path, change in changes_of_haproxy(self._copies, loaded, self._hidden).items():
                 try:
+                    require_small(loaded.get(path), self._copies.get(path))
                     await change_certificate(self._socket, self._directory, path, change, self._copies.get(path))
                 except CertificateRefused as error:
-                    await self._on_refused(folder, path, error)
-                    return
+                    refusals[path] = error
         except ProxyError:  # it is asked again, and may refuse a certificate then
             return
-        self._accepted = self._copies
-        if worker == self._worker:  # or else another one has started, and is asked at once
-            self._ask_at = self._clock() + ASK_EVERY_S
-        self._hidden, self._reloaded_for = frozenset(), frozenset()
-        self._log_changes()
-
-    async def _on_refused(self, folder: WatchedFolder, path: str, error: CertificateRefused) -> None:
-        certificate = self._copies.get(path)
-        if error.is_invalid and certificate is not None and certificate != self._accepted.get(path):
-            self._refused[_digest(certificate)] = f"HAProxy refuses it: {error}"
+        self._stuck = {
+            path: (loaded[path].expires_at if path in loaded else None, str(error)) for path, error in refusals.items()
+        }
+        self._note_taken()
+        if self._note_invalid(refusals):
+            self._stuck = {}
             await self._follow_files(folder)
             self._noted.set()
+        elif worker != self._worker:  # another one has started, and is asked at once
             return
-        if self._reload_reason or certificate in self._reloaded_for:
-            return
-        log.warning("site_certificate.needs_reload", file=Path(path).name, error=str(error))
-        self._reload_reason = f"certificate {Path(path).name}: HAProxy does not change it while it runs: {error}"
-        self._reloaded_for |= {certificate}
+        elif refusals:
+            self._request_reload(refusals)
+        else:
+            self._ask_at, self._reloaded_for = self._clock() + ASK_EVERY_S, frozenset()
 
-    def _log_changes(self) -> None:
-        changes, self._changes = self._changes, {}
-        files = {Path(path).name: change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
+    def _note_taken(self) -> None:
+        """Note and log that HAProxy has all copies but those that it has refused."""
+        stuck = self._stuck.keys()
+        taken = {path: each for path, each in self._copies.items() if path not in stuck}
+        self._accepted = taken | {path: self._accepted[path] for path in stuck & self._accepted.keys()}
+        self._hidden = self._hidden.intersection(stuck)
+        done = self._changes.keys() - stuck - {DEFAULT_CERTIFICATE}
+        files = {Path(path).name: self._changes[path] for path in sorted(done)}
+        self._changes = {path: change for path, change in self._changes.items() if path in stuck}
+        self.files = tuple(self._served())
         if files:
             log.info(
                 "site_certificates.changed",
@@ -249,6 +278,23 @@ class CertificateKeeper:
                 removed=_names(files, CopyChange.REMOVE),
                 files_total=len(files),
             )
+
+    def _note_invalid(self, refusals: Mapping[str, CertificateRefused]) -> bool:
+        """Remember the new certificates that HAProxy cannot use at all, and return whether there are any."""
+        before = len(self._refused)
+        for path, error in refusals.items():
+            certificate = self._copies.get(path)
+            if error.is_invalid and certificate is not None and certificate != self._accepted.get(path):
+                self._refused.setdefault(_digest(certificate), f"HAProxy refuses it: {error}")
+        return len(self._refused) > before
+
+    def _request_reload(self, refusals: Mapping[str, CertificateRefused]) -> None:
+        for path, error in refusals.items():
+            if not self._reload_reason and self._copies.get(path) not in self._reloaded_for:
+                file = Path(path).name
+                log.warning("site_certificate.needs_reload", file=file, error=str(error))
+                self._reload_reason = f"certificate {file}: HAProxy does not change it while it runs: {error}"
+                self._reloaded_for = frozenset(map(self._copies.get, refusals))
 
 
 def _digest(certificate: Certificate) -> bytes:

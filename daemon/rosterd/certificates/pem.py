@@ -5,40 +5,64 @@ Its library takes a moment to import, so only `folder` imports this module, and 
 
 from __future__ import annotations
 
+import binascii
+import codecs
 import re
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
     PrivateFormat,
     PublicFormat,
-    load_pem_private_key,
+    load_der_private_key,
 )
 from cryptography.x509.oid import NameOID
 
-from rosterd.certificates.certificate import BadCertificate, Certificate
+from rosterd.certificates.certificate import PLACEHOLDER_NAME, BadCertificate, Certificate, KeyMissing
 from rosterd.escaping import escaped
 
-_KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.*?-----END \1-----", re.DOTALL)
+MAX_CERTIFICATES = 100
+"""In one file. OpenSSL's clients verify no longer chain."""
 
-_MIN_RSA_BITS = 2048
+# A body ends at the next boundary, so the time is linear even if no block is closed.
+_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:(?!-----).)*+)(-----END \1-----)?", re.DOTALL)
+_CERTIFICATE_LABELS = (b"CERTIFICATE", b"X509 CERTIFICATE")
+_DAMAGED = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
+
+_MIN_RSA_BITS, _MAX_RSA_BITS = 2048, 16384
+_MIN_CURVE_BITS = 224
 _STAND_IN_DAYS = 3650
 
 
-def read_certificate(content: bytes) -> Certificate:
+def read_certificate(content: bytes, key_file: bytes = b"", issuer_file: bytes = b"") -> Certificate:
     """Return the certificate of a file. Raises `BadCertificate` if its parts are missing or do not fit together.
 
-    The dates are not judged: an expired certificate that HAProxy already has is still better than another one.
+    The other two files count only if `content` has no key, or no chain. The dates are not judged: an expired
+    certificate that HAProxy already has is still better than another one.
     """
-    certificates = _certificates_in(content)
-    first, key = certificates[0], _key_in(content)
+    try:
+        blocks = _blocks(content)
+        certificates = _certificates_in(blocks)
+        if not certificates:
+            raise BadCertificate("it has no certificate in PEM format: convert DER or PKCS#12 with openssl")
+        if len(certificates) == 1:
+            certificates += (each for each in _certificates_in(_blocks(issuer_file)) if each != certificates[0])
+        return _checked(certificates, _key_in(blocks + _blocks(key_file)))
+    except (*_DAMAGED, x509.UnsupportedGeneralNameType):  # the library parses each field when it is first used
+        raise BadCertificate("a certificate in it is damaged or incomplete") from None
+
+
+def _checked(certificates: list[x509.Certificate], key: PrivateKeyTypes | None) -> Certificate:
+    first = certificates[0]
+    if key is None:
+        raise KeyMissing(is_optional=_is_authority(first))
     if _der(first.public_key()) != _der(key.public_key()):
         raise BadCertificate(f"the key is not that of its first certificate, {_subject(first)}")
     for number, (issued, issuer) in enumerate(pairwise(certificates), 2):
@@ -48,6 +72,7 @@ def read_certificate(content: bytes) -> Certificate:
                 "the certificate comes first, then those between it and its authority, each behind the one it issued"
             )
     _require_strength(certificates)
+    _require_working(key)
     names = _names_of(first)
     if not names:
         raise BadCertificate("the certificate has no host name")
@@ -57,7 +82,7 @@ def read_certificate(content: bytes) -> Certificate:
 def stand_in() -> Certificate:
     """Return a new certificate that no client trusts: HAProxy needs one to start, also before there is any."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "no certificate yet")])
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, PLACEHOLDER_NAME)])
     now = datetime.now(UTC)
     made = (
         x509.CertificateBuilder()
@@ -88,29 +113,57 @@ def _certificate(certificates: list[x509.Certificate], key: PrivateKeyTypes, nam
             )
         ),
         key_type=type(first.public_key()).__name__,
+        serial=abs(first.serial_number),
     )
 
 
-def _certificates_in(content: bytes) -> list[x509.Certificate]:
-    if b"-----BEGIN CERTIFICATE-----" not in content:
-        raise BadCertificate("it has no certificate in PEM format")
-    try:
-        return x509.load_pem_x509_certificates(content)
-    except ValueError:
-        raise BadCertificate("a certificate in it is damaged or incomplete") from None
+def _blocks(content: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the label and the body of each PEM block; the body of one without an end is empty."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell's `>` writes
+        content = content.decode("utf-16", "replace").encode()
+    return [(label, body if end else b"") for label, body, end in _BLOCK.findall(content)]
 
 
-def _key_in(content: bytes) -> PrivateKeyTypes:
+def _decoded(body: bytes) -> bytes:
+    return binascii.a2b_base64(b"".join(body.replace(b"\xc2\xa0", b"").split()), strict_mode=True)
+
+
+def _certificates_in(blocks: list[tuple[bytes, bytes]]) -> list[x509.Certificate]:
+    bodies = [body for label, body in blocks if label in _CERTIFICATE_LABELS]
+    if len(bodies) > MAX_CERTIFICATES:
+        raise BadCertificate(f"it has {len(bodies)} certificates, the limit is {MAX_CERTIFICATES}: keep only the chain")
+    return [x509.load_der_x509_certificate(_decoded(body)) for body in bodies]
+
+
+def _key_in(blocks: list[tuple[bytes, bytes]]) -> PrivateKeyTypes | None:
     """Return the first private key. No error has the library's own text, which could quote the key."""
-    found = _KEY.search(content)
-    if found is None:
-        raise BadCertificate("it has no private key: put the key into the same file, behind the certificates")
-    try:
-        return load_pem_private_key(found[0], None)
-    except TypeError:
-        raise BadCertificate("the key has a passphrase, and HAProxy could not ask for it") from None
-    except (ValueError, UnsupportedAlgorithm):
-        raise BadCertificate("the key is damaged, has a passphrase, or is of an unknown kind") from None
+    for label, body in blocks:
+        if not label.endswith(b"PRIVATE KEY"):
+            continue
+        if label.startswith(b"ENCRYPTED") or b"Proc-Type:" in body:
+            raise BadCertificate("the key has a passphrase, and HAProxy cannot ask for it: remove it with openssl pkey")
+        try:
+            # The library's primality tests take up to seconds for each key; `_require_working` replaces them.
+            return load_der_private_key(_decoded(body), None, unsafe_skip_rsa_key_validation=True)
+        except (*_DAMAGED, InternalError):
+            raise BadCertificate("the key is damaged, incomplete, or of an unknown kind") from None
+    return None
+
+
+def _require_working(key: PrivateKeyTypes) -> None:
+    if isinstance(key, rsa.RSAPrivateKey):
+        scheme = padding.PKCS1v15(), hashes.SHA256()
+        try:
+            key.public_key().verify(key.sign(b"test", *scheme), b"test", *scheme)
+        except (ValueError, InvalidSignature, InternalError):
+            raise BadCertificate("the key is damaged: its signatures are not valid") from None
+
+
+def _is_authority(certificate: x509.Certificate) -> bool:
+    """True for a CA without host names: `openssl req -x509` marks the certificate of a site as a CA too."""
+    values = [each.value for each in certificate.extensions]
+    is_ca = any(isinstance(each, x509.BasicConstraints) and each.ca for each in values)
+    return is_ca and not any(isinstance(each, x509.SubjectAlternativeName) for each in values)
 
 
 def _der(key: PublicKeyTypes) -> bytes:
@@ -129,10 +182,12 @@ def _require_strength(certificates: list[x509.Certificate]) -> None:
     """Raise `BadCertificate` for what OpenSSL refuses to serve with, since HAProxy would not start with it."""
     for certificate in certificates:
         key, algorithm = certificate.public_key(), certificate.signature_hash_algorithm
-        if isinstance(key, rsa.RSAPublicKey) and key.key_size < _MIN_RSA_BITS:
+        if isinstance(key, rsa.RSAPublicKey) and not _MIN_RSA_BITS <= key.key_size <= _MAX_RSA_BITS:
             raise BadCertificate(
-                f"the key of {_subject(certificate)} has {key.key_size} bits: use {_MIN_RSA_BITS} or more"
+                f"the key of {_subject(certificate)} has {key.key_size} bits: use {_MIN_RSA_BITS} to {_MAX_RSA_BITS}"
             )
+        if isinstance(key, ec.EllipticCurvePublicKey) and key.key_size < _MIN_CURVE_BITS:
+            raise BadCertificate(f"the key of {_subject(certificate)} is on the weak curve {key.curve.name}: use P-256")
         is_own = certificate.issuer == certificate.subject  # of an authority, whose signature is not checked
         if not is_own and isinstance(algorithm, hashes.SHA1 | hashes.MD5):
             raise BadCertificate(f"{_subject(certificate)} is signed by {algorithm.name}, which is broken")

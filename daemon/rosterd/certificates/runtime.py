@@ -12,16 +12,19 @@ Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.4; replies
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Mapping
 from pathlib import Path
 
 from rosterd.certificates.certificate import Certificate
-from rosterd.certificates.changes import CopyChange, Loaded
+from rosterd.certificates.changes import MARKER, CopyChange, Loaded, loaded_by_markers
 from rosterd.paths import CERTIFICATES
 from rosterd.proxy.socket import HAProxySocket
 
 _FINGERPRINT = re.compile(r"^SHA1 FingerPrint: ([0-9A-F]{40})$", re.MULTILINE)
-_CHAIN = re.compile(r"^Chain Subject:", re.MULTILINE)
+_SERIAL = re.compile(r"^Serial: ([0-9A-F]+)$", re.MULTILINE)
+_EXPIRY = re.compile(r"^notAfter: (\w{3} +\d+ \d\d:\d\d:\d\d \d{4} GMT)$", re.MULTILINE)
+_CHAIN, _LAST_LINE = "Chain Subject:", "OCSP Response Key:"
 _INVALID = re.compile(r"unable to load|inconsistencies between")
 _TOO_LONG = "it does not answer: the certificate with its chain is longer than a command may be (tune.bufsize)"
 
@@ -38,9 +41,18 @@ class CertificateRefused(Exception):
 async def loaded_certificates(socket: HAProxySocket, directory: Path) -> Mapping[str, Loaded]:
     """Return what HAProxy has loaded from this directory, by paths below it. Raises `ProxyError`."""
     prefix = f"{directory}/"
-    paths = [line for line in (await socket.ask("show ssl cert")).splitlines() if line.startswith(prefix)]
-    answers = await socket.ask_batch([f"show ssl cert {path}" for path in paths]) if paths else ()
-    return {path.removeprefix(prefix): _loaded(answer) for path, answer in zip(paths, answers, strict=True)}
+    lines = (await socket.ask("show ssl cert")).splitlines()
+    paths = [line.removeprefix(prefix) for line in lines if line.startswith(prefix)]
+    large = loaded_by_markers(paths)
+    small = [path for path in paths if path not in large and not path.startswith(MARKER)]
+    answers = await socket.ask_batch([f"show ssl cert {prefix}{path}" for path in small]) if small else ()
+    return large | {path: _loaded(answer) for path, answer in zip(small, answers, strict=True)}
+
+
+def require_small(old: Loaded | None, new: Certificate | None) -> None:
+    """Raise `CertificateRefused` if this change needs a reload, and must not be sent to HAProxy."""
+    if (old is not None and old.has_marker) or (new is not None and new.is_large):
+        raise CertificateRefused("it is too large for the runtime API")
 
 
 async def change_certificate(
@@ -84,5 +96,9 @@ async def _ask(socket: HAProxySocket, command: str, success: str) -> None:
 
 
 def _loaded(answer: str) -> Loaded:
-    found = _FINGERPRINT.search(answer)
-    return Loaded(found[1] if found else "", len(_CHAIN.findall(answer)))
+    serial, expiry, fingerprint = (each.search(answer) for each in (_SERIAL, _EXPIRY, _FINGERPRINT))
+    return Loaded(
+        serial=int(serial[1], 16) if serial else None,
+        details=(fingerprint[1], answer.count(_CHAIN)) if fingerprint and _LAST_LINE in answer else None,
+        expires_at=ssl.cert_time_to_seconds(expiry[1]) if expiry else None,
+    )

@@ -1,7 +1,8 @@
 """The folder of certificates while it changes: when its files are complete, and what they are.
 
 `settling` decides when a file is complete, as for settings and template. Only files that have changed are read again.
-Many are read in parts, so that thousands of them are no folder that does not answer.
+Many are read in parts, so that thousands of them are no folder that does not answer. Subfolders are
+polled: each watch would take two threads and one of the user's 128 inotify instances.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from rosterd.certificates.certificate import FileResult
-from rosterd.certificates.folder import files_in, is_certificate, read_files
+from rosterd.certificates.folder import may_matter, read_sources, sources_in
 from rosterd.config.files import look_of
 from rosterd.config.settling import FileChange, Look, Looks, Settling
 from rosterd.config.watcher import Watcher
@@ -31,7 +32,7 @@ class WatchedFolder:
         self._clock = clock
         self._reader = FileReader()
         self._settling = Settling({})
-        self._results: Mapping[Path, tuple[Look, FileResult]] = {}
+        self._results: Mapping[str, tuple[Looks, FileResult]] = {}
 
     @property
     def due_at(self) -> float | None:
@@ -40,7 +41,7 @@ class WatchedFolder:
 
     def note(self, path: Path, change: FileChange) -> None:
         """Note a change of a file, or of the folder itself."""
-        if path.parent == self.path and is_certificate(path):
+        if path.parent == self.path and may_matter(path):
             self._settling.note(path, change, self._clock())
 
     async def watch_by(self, watcher: Watcher) -> None:
@@ -60,26 +61,26 @@ class WatchedFolder:
 
     async def read(self) -> Mapping[str, FileResult]:
         """Return what the files are, by their names. Raises OSError or `FilesHang` if the folder cannot be read."""
-        paths = await self._reader.run(partial(files_in, self.path))
+        sources = await self._reader.run(partial(sources_in, self.path))
         looks = await self._reader.run(partial(_looks_in, self.path, self._settling.known))
         if not self._settling.known:
             self._settling.known = looks
-        present = {path: looks.get(path, Look()) for path in paths}
-        results = {path: found for path, found in self._results.items() if found[0] == present.get(path)}
-        changed = [path for path in paths if path not in results]
+        present = {name: {path: looks.get(path, Look()) for path in each.paths} for name, each in sources.items()}
+        results = {name: found for name, found in self._results.items() if found[0] == present.get(name)}
+        changed = [(name, source) for name, source in sources.items() if name not in results]
         for start in range(0, len(changed), FILES_AT_A_TIME):
-            part = await self._reader.run(partial(read_files, changed[start : start + FILES_AT_A_TIME]))
-            results |= {path: (present[path], result) for path, result in part.items()}
+            part = await self._reader.run(partial(read_sources, dict(changed[start : start + FILES_AT_A_TIME])))
+            results |= {name: (present[name], result) for name, result in part.items()}
         self._results = results
-        return {path.name: results[path][1] for path in paths}
+        return {name: results[name][1] for name in sources}
 
 
 def _looks_in(folder: Path, known: Looks) -> Looks:
     """Return the state of the files of a folder, and of those that were in it."""
     try:
-        present = files_in(folder)
+        present = [path for source in sources_in(folder).values() for path in source.paths]
     except OSError:
-        present = ()
+        present = []
     remembered = (path for path, look in known.items() if look.stamp)
     return {path: _look_of(path, known.get(path)) for path in dict.fromkeys((*remembered, *present))}
 

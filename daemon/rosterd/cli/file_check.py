@@ -9,6 +9,7 @@ import typer
 
 from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.troubles import OPEN_GOSSIP
+from rosterd.certificates.admission import Admission
 from rosterd.cli.certificate_check import certificate_warnings
 from rosterd.cli.haproxy_check import check_texts
 from rosterd.cli.rendering import blueprint_of
@@ -31,11 +32,12 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     loaded = load_within(settings_file)
     blueprint = asyncio.run(blueprint_of(loaded, settings_file, renderer))
     certificate_of(loaded.admin)
-    warnings = [*certificate_warnings(loaded)]
+    certificates = asyncio.run(Admission().checked(loaded))
+    warnings = [*certificate_warnings(loaded, certificates)]
     blueprint.check_rules()
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
-    warnings += check_texts(loaded.proxy, texts, blueprint.template.source)
+    warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)
     if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
         warnings.append(
             f"{loaded.proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from rosterd.certificates.changes import Copies, changes_of_copies
 from rosterd.certificates.copies import write_copies
 from rosterd.errors import ConfigRefused, ProxyError
 from rosterd.proxy.check_directory import mirror_of
@@ -17,7 +18,9 @@ from rosterd.proxy.start_check import try_start
 from rosterd.settings import ProxySettings
 
 
-def check_texts(proxy: ProxySettings, texts: Sequence[str], template: str) -> tuple[str, ...]:
+def check_texts(
+    proxy: ProxySettings, texts: Sequence[str], template: str, copies: Copies | None = None
+) -> tuple[str, ...]:
     """Return HAProxy's warnings about the texts, each warning once.
 
     Raises:
@@ -26,27 +29,27 @@ def check_texts(proxy: ProxySettings, texts: Sequence[str], template: str) -> tu
     """
     warnings: dict[str, None] = {}
     for text in texts:
-        warnings |= dict.fromkeys(asyncio.run(check_text(proxy, text, template)))
+        warnings |= dict.fromkeys(asyncio.run(check_text(proxy, text, template, copies)))
     return tuple(warnings)
 
 
-async def check_text(proxy: ProxySettings, text: str, template: str) -> tuple[str, ...]:
+async def check_text(proxy: ProxySettings, text: str, template: str, copies: Copies | None = None) -> tuple[str, ...]:
     """Return HAProxy's warnings about one text. Raises the same errors as `check_texts`."""
     try:
-        return await _check(proxy, text)
+        return await _check(proxy, text, copies or {})
     except ConfigRefused as refused:
         raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template)) from None
 
 
-async def _check(proxy: ProxySettings, text: str) -> tuple[str, ...]:
+async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, ...]:
     master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
     seen = master.process_context()
     with mirror_of(proxy.config_file.parent) as directory:
         if str(proxy.tls_dir) in text:
             # The copies are the daemon's, and those of new certificates may not exist yet.
-            copies = directory.parent / f"{proxy.tls_dir.name}-check"
-            write_copies(copies, {}, {})
-            text = text.replace(str(proxy.tls_dir), str(copies))
+            trial = directory.parent / f"{proxy.tls_dir.name}-check"
+            write_copies(trial, copies, changes_of_copies(copies, {}))
+            text = text.replace(str(proxy.tls_dir), str(trial))
         path = directory / proxy.config_file.name
         path.unlink(missing_ok=True)  # in the mirror, it is a link to the real file
         # Before the daemon has run, these files do not exist; HAProxy would refuse the text, or warn.

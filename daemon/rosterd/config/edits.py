@@ -6,6 +6,7 @@ Rules:
 - Contents matter, not events: when a file may have changed, it is read again and compared.
 - A broken edit changes nothing. The rollout keeps its error. The daemon logs the error once, and logs its end.
 - An edit for which the machine had no memory or time is tried again, as if its files had just been written.
+- So are settings that were rejected or held back for their certificates, which may be corrected without an edit.
 - Settings that need a restart keep their old values, and the log names them.
 - Files are read, watched and tested beside the loop, which continues meanwhile and takes the result later. Files that
   do not answer, and a template that does not end, are broken edits.
@@ -44,7 +45,7 @@ LOOK_EVERY_S = 1.0
 """The interval at which the files are examined without an event."""
 
 RETRY_S = 10.0
-"""The time after which an edit is tried again that the machine could not render."""
+"""The time after which an edit is tried again that the machine could not render, or that waits for certificates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ class _Read:
 class Edits:
     """Reads the files once they are whole, and keeps the rollout up to date."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913, PLR0917  each is a collaborator
         self,
         rollout: Rollout,
         sources: Sources,
@@ -68,15 +69,18 @@ class Edits:
         follow: Callable[[Iterable[Path]], object],
         combine: Callable[[Settings, Template], Awaitable[Blueprint]],
         clock: Callable[[], float],
+        admit: Callable[[Settings, Settings], Awaitable[Settings]] | None = None,
     ) -> None:
         """Start with the template `text` as the known one.
 
-        `follow` is called with the files to watch. `combine` makes a blueprint, or raises `TemplateError`.
+        `follow` is called with the files to watch. `combine` makes a blueprint, or raises `TemplateError`. `admit`
+        gets the edited and the current settings, and returns those to apply, or raises `SettingsError`.
         """
         self.rollout = rollout
         self._sources = sources
         self._follow = follow
         self._combine = combine
+        self._admit = admit
         self._clock = clock
         self._reader = FileReader()
         self._ignored_keys: list[str] = []
@@ -178,6 +182,7 @@ class Edits:
     async def _read_if_complete(self) -> Blueprint | SettingsError | TemplateError | None:
         """Return the result of the files once they are complete; None if they have not changed, or still change."""
         if self._retry_at is not None and self._clock() >= self._retry_at:
+            self._retry_at = None  # each further note would restart the debounce
             self.look_again()
         if not self._settling.is_under_way:
             await self._note_unseen_changes()
@@ -211,6 +216,7 @@ class Edits:
         try:
             newest, template = self.rollout.newest, read.text.template()
             settings = self._effective_settings(newest.settings, read.settings)
+            settings = await self._admitted(settings, newest.settings)
             if (settings, template) == (newest.settings, newest.template):
                 return newest  # as at each start, which reads the files twice
             return await self._combine(settings, template)
@@ -218,6 +224,15 @@ class Edits:
             if isinstance(error, RenderFailed):
                 self._retry_at = self._clock() + RETRY_S
             return error
+
+    async def _admitted(self, edited: Settings, current: Settings) -> Settings:
+        admitted = None
+        try:
+            admitted = await self._admit(edited, current) if self._admit else edited
+            return admitted
+        finally:
+            if admitted is not edited:
+                self._retry_at = self._clock() + RETRY_S
 
     def _hang_error(self, error: Exception) -> TemplateError | None:
         """Return an error that the files do not answer; None if it was returned before."""

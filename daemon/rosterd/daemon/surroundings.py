@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 
+from rosterd.certificates.admission import Admission, without_https
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
 from rosterd.config.first_rollout import first_rollout
@@ -16,6 +17,7 @@ from rosterd.config.good_template import GoodTemplate
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rollout import Rollout
+from rosterd.errors import SettingsError
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
@@ -38,8 +40,14 @@ async def build_edits(
     """Read the template, and build the reader of later edits; `follow` is called with the files to watch."""
     sources = Sources(settings_file, settings.proxy.template_file)
     text = template_within(sources)
+    admission = Admission()
+    try:
+        settings = await admission.at_start(settings)
+    except SettingsError:  # the first reading of the files reports it
+        settings = without_https(settings)
     rollout = await first_rollout(settings, text, renderer)
-    return Edits(rollout, sources, text, follow, partial(combine_edit, renderer, rollout), time.monotonic)
+    combine = partial(combine_edit, renderer, rollout)
+    return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit)
 
 
 def build_surroundings(

@@ -22,18 +22,21 @@ class TlsSettings(Section):
 
     certificates: FilePath | None = Field(
         None,
-        description="The folder of the certificates: one file `*.pem` for each, with certificate, chain and key. If "
-        "set, HAProxy serves HTTPS. HAProxy reads copies of the valid files, in a folder beside `proxy.config_file`",
+        description="The folder of the certificates: `NAME.pem` or `NAME.crt` with the key inside or in `NAME.key`, "
+        "certbot's `live`, or lego's `certificates`. If set, HAProxy serves HTTPS. HAProxy reads copies of the valid "
+        "files, in a folder beside `proxy.config_file`",
     )
     default_certificate: FileName | None = Field(
         None,
-        description="The file in the folder `certificates` for clients that request no host name, or one without a "
-        "certificate. If empty, the first file by name",
+        description="The file or subfolder in `certificates` for clients that request no host name, or one without a "
+        "certificate. If empty, the first valid one by name, `*.pem` before others",
     )
     bind: Word = Field(":443", description="Addresses that accept HTTPS, [address]:port, separated by commas")
     min_version: Literal["1.2", "1.3"] = Field("1.2", description="Minimum version of TLS")
     redirect: bool = Field(
-        True, description="Redirect the clients of `proxy.http_bind` to HTTPS; if false, they are served without TLS"
+        True,
+        description="Redirect the clients of `proxy.http_bind` to HTTPS, once there is a certificate; if false, they "
+        "are served without TLS",
     )
     hsts_max_age_s: int | None = Field(
         None,

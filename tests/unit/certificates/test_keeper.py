@@ -58,9 +58,7 @@ class RefusingHAProxy(HAProxySocket):
     async def ask_batch(self, lines: Sequence[str]) -> tuple[str, ...]:
         """Show certificates."""
         found = [self.loaded[line.removeprefix("show ssl cert ")] for line in lines]
-        return tuple(
-            f"SHA1 FingerPrint: {each.fingerprint}\n" + "Chain Subject: x\n" * each.chain_length for each in found
-        )
+        return tuple(f"Serial: {each.serial:X}\n" for each in found)
 
 
 async def test_certificate_refused_by_haproxy_is_not_kept_for_its_next_start(tmp_path: Path) -> None:
@@ -81,7 +79,7 @@ async def test_certificate_refused_by_haproxy_is_not_kept_for_its_next_start(tmp
     running = asyncio.create_task(keeper.run(lambda: None))
     await until(lambda: bool(haproxy.questions))
     assert keeper.reason_to_reload(worker=7) == ""
-    await until(lambda: bool(keeper.reason_to_reload(worker=7) or keeper.files[0].error))
+    await until(lambda: bool(keeper.reason_to_reload(worker=7) or keeper.files[0].error.startswith("HAProxy refuses")))
     running.cancel()
     assert keeper.files[0].error.startswith("HAProxy refuses it: unable to load")
     assert read_copies(proxy.tls_dir) == before

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import random
+import ssl
+from contextlib import suppress
+
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from rosterd.certificates.certificate import BadCertificate
 from rosterd.certificates.pem import read_certificate, stand_in
@@ -41,8 +46,12 @@ def test_text_around_certificates_and_key_is_left_out() -> None:
         (b"", "no certificate"),
         (SITE.key_pem, "no certificate"),
         (SITE.pem[:200] + SITE.key_pem, "a certificate in it is damaged"),
+        (SITE.key_pem + SITE.pem + SITE.chain[:200], "a certificate in it is damaged"),
+        (SITE.der, "convert DER"),
+        pytest.param(SITE.pem * 101, "101 certificates, the limit is 100", id="too many"),
+        pytest.param(SITE.pem + b"-----BEGIN PRIVATE KEY-----" * 35000, "the key is damaged", id="no end"),
         (SITE.pem + SITE.chain, "no private key"),
-        (SITE.pem + SITE.key_pem[:100], "no private key"),
+        (SITE.pem + SITE.key_pem[:100], "the key is damaged, incomplete"),
         (SITE.pem + SITE.key_pem.replace(b"M", b"N"), "the key is damaged"),
         (SITE.pem + SITE.key_with_passphrase, "the key has a passphrase"),
         (SITE.pem + OTHER.key_pem, "the key is not that of its first certificate, CN=www.example.org"),
@@ -57,6 +66,43 @@ def test_file_with_parts_that_do_not_match_is_refused(content: bytes, reason: st
         read_certificate(content)
     lines = [line for line in SITE.key_pem.decode().splitlines() if "PRIVATE KEY" not in line]
     assert not any(line in str(refused.value) for line in lines)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        SITE.bundle.decode().encode("utf-8-sig"),
+        SITE.bundle.decode().encode("utf-16"),
+        SITE.bundle.replace(b"\n", b"\r"),
+        SITE.bundle.replace(b"\n", b" \n    "),
+        SITE.bundle.replace(b"\n", b""),
+    ],
+    ids=["BOM", "UTF-16", "CR", "indented", "one line"],
+)
+def test_file_is_read_as_editors_save_it(content: bytes) -> None:
+    assert read_certificate(content) == read_certificate(SITE.bundle)
+
+
+def test_damage_anywhere_raises_no_other_error() -> None:
+    """Any other exception would end the reading of all files."""
+    chance = random.Random(1)  # noqa: S311  seeded
+    for _ in range(500):
+        der = bytearray(SITE.der)
+        der[chance.randrange(len(der))] = chance.randrange(256)
+        with suppress(BadCertificate):
+            assert read_certificate(ssl.DER_cert_to_PEM_cert(bytes(der)).encode() + SITE.key_pem).names
+
+
+def test_rsa_key_that_cannot_sign_is_refused() -> None:
+    key = rsa.generate_private_key(65537, 2048)
+    issued, good = ROOT.issue("www.example.org", key=key), key.private_numbers()
+    assert read_certificate(issued.bundle).names == ("www.example.org",)
+    damaged = rsa.RSAPrivateNumbers(
+        good.p, good.q, good.d - 2, good.dmp1 - 2, good.dmq1, good.iqmp, good.public_numbers
+    )
+    key = damaged.private_key(unsafe_skip_rsa_key_validation=True)
+    with pytest.raises(BadCertificate, match="the key is damaged"):
+        read_certificate(issued.pem + key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption()))
 
 
 def test_key_that_openssl_refuses_is_refused() -> None:
