@@ -90,7 +90,7 @@ def test_certificate_that_haproxy_cannot_use_is_refused_and_changes_nothing(hapr
 
 
 def test_large_certificates_are_recognised_without_a_crash_of_haproxy(tmp_path: Path) -> None:
-    """HAProxy 2.6 crashes if its buffer ends within the fingerprint that it shows: these sizes are around that point."""
+    """HAProxy 2.6 crashes if its buffer ends within the fingerprint that it shows: these sizes are near that."""
     sites = {path_of(f"{more}.pem"): with_names(185, more) for more in range(40, 140, 3)}
     sites |= {path_of("small.pem"): with_names(130), DEFAULT_CERTIFICATE: with_names(440)}
     with running(tmp_path, sites) as haproxy:
