@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from rosterd.api import schema
 from rosterd.api.wording import duration
-from rosterd.members.balancers import ROLE
+from rosterd.members.balancers import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.balancer import BalancerState
 from rosterd.reconcile.report import Report
@@ -30,6 +30,7 @@ class _Asked:
     name: str
     address: Address
     state: BalancerState | None
+    is_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +65,21 @@ def alive_balancers(report: Report) -> Mapping[str, Address]:
 def balancers_answer(report: Report, states: Mapping[str, BalancerState]) -> schema.Balancers:
     """Return the answer of `/v1/balancers`; `states` are the answers of the balancers, by their Serf names."""
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
+    found += _lost(report)
     differences = [*_differences(found)]
     return {
         "agree": not differences,
         "differences": differences,
         "balancers": [_row(each, is_self=each.address == report.own_address) for each in found],
     }
+
+
+def _lost(report: Report) -> Iterator[_Asked]:
+    entries = report.table.entries.values()
+    lost = lost_balancers(entry.record for entry in entries if entry.record)
+    for entry in entries if lost else ():
+        if entry.record in lost and isinstance(entry.subject, Member):
+            yield _Asked(entry.name, entry.subject.address, None, is_lost=True)
 
 
 def _row(balancer: _Asked, *, is_self: bool) -> schema.Balancer:
@@ -97,7 +107,9 @@ def _differences(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
     """Yield each group that serves other servers than most, and each balancer of which that is not known."""
     groups: dict[str, _Group] = {}
     for each in balancers:
-        if each.state is None:
+        if each.is_lost:
+            yield _unknown(each, "has failed: its Serf agent does not answer, and its HAProxy may still serve")
+        elif each.state is None:
             yield _unknown(each, "does not answer: its rosterd does not run, or cannot reach its agent")
         elif each.state.servers_digest:
             groups.setdefault(each.state.servers_digest, _Group(each.state, [])).names.append(each.name)

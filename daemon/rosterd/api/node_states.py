@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from rosterd.model import AdminState, ServerKey
@@ -38,29 +38,31 @@ def refusals(outcomes: Iterable[NodeResult], state: AdminState) -> list[str]:
 
 
 def last_servers(status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str]) -> list[str]:
-    """Return a line for each service of which no other server answers than those of the nodes with these names.
+    """Return a line for each service that has no other good server than those of the nodes with these names.
 
     `status` and `members` are the daemon's answers; a node has two names, its Serf name and its tag `node`. A name with
     services, as in `web1/shop`, concerns these alone.
     """
-    chosen, answering = _chosen(status, members, names), _answering(status)
     return [
-        f"{service}: no server would be left but {', '.join(sorted(servers))}, so nothing was changed: start another "
-        "one, or repeat the command with --force. After a drain, it then serves until another one answers"
-        for service, servers in answering.items()
-        if servers and all((service, server) in chosen for server in servers)
+        f"{service['name']}: no server would be left but {', '.join(sorted(taken))}, so nothing was changed: start "
+        "another one, or repeat the command with --force. After a drain, it then serves until another one answers"
+        for service, taken, left in _without(status, _chosen(status, members, names))
+        if not left
     ]
 
 
-def too_few_left(status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str]) -> list[str]:
-    """Return a line for each service that would have fewer servers that answer than its `min_servers`, or none."""
-    chosen = _chosen(status, members, names)
-    minimum = {each["name"]: each["min_servers"] for each in status["services"]}
+def too_few_left(
+    status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str], rolled: Collection[str] = ()
+) -> list[str]:
+    """Return a line for each service that would have fewer good servers than its `min_servers`, or none.
+
+    The nodes in `rolled` will have been restarted and be back by then, whatever their health is now.
+    """
+    chosen, restored = _chosen(status, members, names), _chosen(status, members, rolled)
     return [
-        f"{service}: {len(left)} servers that answer would be left, and it needs {minimum[service]}"
-        for service, servers in _answering(status).items()
-        if (left := {server for server in servers if (service, server) not in chosen}) != servers
-        and len(left) < max(1, minimum[service])
+        f"{service['name']}: {len(left)} servers that answer would be left, and it needs {service['min_servers']}"
+        for service, _, left in _without(status, chosen, restored)
+        if len(left) < max(1, service["min_servers"])
     ]
 
 
@@ -79,12 +81,17 @@ def _chosen(status: Mapping[str, Any], members: Mapping[str, Any], names: Collec
     }
 
 
-def _answering(status: Mapping[str, Any]) -> Mapping[str, Collection[str]]:
-    """Return the servers of each service that are up and ready."""
-    return {
-        service["name"]: {row["name"] for row in service["servers"] if row["up"] and row["state"] == "ready"}
-        for service in status["services"]
-    }
+def _without(
+    status: Mapping[str, Any], chosen: Collection[ServerKey], restored: Collection[ServerKey] = ()
+) -> Iterator[tuple[Mapping[str, Any], set[str], set[str]]]:
+    """Yield each service in which `chosen` servers get requests, these servers, and the good ones that are left."""
+    for service in status["services"]:
+        name, ejected = service["name"], {row["server"] for row in service.get("ejected", ())}
+        wanted = [row for row in service["servers"] if row["state"] == "ready" and row["weight"] > 0]
+        serving = {row["name"] for row in wanted if row["up"] and not row.get("out_by_agent")}
+        good = (serving - ejected) | {row["name"] for row in wanted if (name, row["name"]) in restored}
+        if taken := {server for server in serving if (name, server) in chosen}:
+            yield service, taken, good - taken
 
 
 def command_on_node(state: AdminState, tags: Iterable[str]) -> str:

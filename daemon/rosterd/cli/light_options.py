@@ -6,6 +6,7 @@ a query does. Words, paths and flags need no conversion that can fail, and the d
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +18,11 @@ KINDS: Final[Mapping[object, Callable[[Any], object]]] = {str: str, Path: Path, 
 
 NUMBERS: Final = frozenset({int, float})
 """The types whose values typer's own converter checks, unless they are the default."""
+
+OPTIONAL_SECONDS: Final = "[SECONDS]"
+"""The metavar of an option whose value may be left out; the command then gets `NO_VALUE`."""
+
+NO_VALUE: Final = math.inf
 
 
 class _Converter:
@@ -65,6 +71,21 @@ class LightCommand(TyperCommand):
     def get_params(self, ctx: Any) -> list[Any]:  # noqa: ANN401  typer's own classes, which it does not name
         """Return the options and arguments."""
         return _light(super().get_params(ctx))
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  as above
+        """Give `NO_VALUE` to each option with an `OPTIONAL_SECONDS` that no number follows, which typer cannot do."""
+        optional = {name for each in self.params if each.metavar == OPTIONAL_SECONDS for name in each.opts}
+        words = zip(args, [*args[1:], ""], strict=False)
+        args = [f"{word}={NO_VALUE}" if word in optional and not _is_number(then) else word for word, then in words]
+        return super().parse_args(ctx, args)
+
+
+def _is_number(word: str) -> bool:
+    try:
+        float(word)
+    except ValueError:
+        return False
+    return True
 
 
 class LightGroup(TyperGroup):

@@ -8,18 +8,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from rosterd.api.node_states import last_servers, refusals, states_answer
 from rosterd.cli.act import announce_act
-from rosterd.cli.node_use import AgentAccess, wait_unused
+from rosterd.cli.node_use import AgentAccess, Waiter
 from rosterd.cli.queries import Show, ask_daemon
-from rosterd.cli.roll import Roll, carry_out, nodes_matching
+from rosterd.cli.roll import Roll, carry_out, dry_run
 from rosterd.errors import DaemonUnreachable, NodeIsLast, NodeUnknown, NodeUnmoved
 from rosterd.escaping import escaped
 from rosterd.model import AdminState
+from rosterd.serf.node_names import nodes_of
+from rosterd.serf.rpc_call import members
 from rosterd.serf.set_state import change_state
 from rosterd.serf.state_change import ChangeTimeouts
 from rosterd.settings import SerfSettings, load
@@ -31,45 +35,44 @@ def refuse_last(settings_file: Path | None, names: list[str]) -> None:
     Without a daemon here, that is not known: the command works on nodes without one too.
     """
     with contextlib.suppress(DaemonUnreachable):
-        status, found = ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
-        if lines := last_servers(status, found, names):
+        if lines := last_servers(*_status_and_members(settings_file), names):
             raise NodeIsLast("\n".join(lines))
 
 
-def wait_until_unused(settings_file: Path | None, names: list[str], within_s: float) -> int:
-    """Wait until no balancer has a request of these nodes left.
-
-    Raises:
-        NodeInUse: a balancer still has some when the time is over, or does not say.
-    """
-    asyncio.run(wait_unused(_agent(load(settings_file).serf), names, within_s, _show_line))
-    return 0
+def wait_idle(
+    settings_file: Path | None, names: list[str], within_s: float, skipped: Sequence[str], *, close: bool
+) -> None:
+    """Wait until the nodes are idle on every balancer. Raises NodeInUse."""
+    asyncio.run(_waiter(settings_file, skipped).idle(names, within_s, close=close))
 
 
-def nodes_to_roll(settings_file: Path | None, tags: Sequence[str], after: str) -> tuple[str, ...]:
-    """Return the alive nodes with these tags (`TAG=VALUE`) whose names come after `after`.
+def ready_and_wait(
+    settings_file: Path | None, names: list[str], within_s: float, skipped: Sequence[str], set_ready: Callable[[], None]
+) -> None:
+    """Wait for the nodes to join, call `set_ready`, and wait until they are back. Raises NodeInUse."""
+    waiter, began_at = _waiter(settings_file, skipped), time.monotonic()
+    asyncio.run(waiter.joined(names, within_s))
+    set_ready()
+    asyncio.run(waiter.back(names, began_at, began_at + within_s - time.monotonic()))
 
-    Raises:
-        NodeUnknown: no node has the tags.
-    """
-    match = {tag: value for tag, _, value in (text.partition("=") for text in tags)}
-    found = asyncio.run(nodes_matching(_agent(load(settings_file).serf), match))
-    return tuple(node for node in found if node > after)
+
+def roll_over(settings_file: Path | None, roll: Roll, skipped: Sequence[str], *, is_dry_run: bool) -> None:
+    """Run the command for each node while it is out of the traffic. Raises a NodeError if the roll stops."""
+    waiter, answers = _waiter(settings_file, skipped), partial(_status_and_members, settings_file)
+    asyncio.run(dry_run(roll, waiter, answers, _show_nodes) if is_dry_run else carry_out(roll, waiter, answers))
 
 
-def roll_over(settings_file: Path | None, nodes: Sequence[str], roll: Roll) -> int:
-    """Run the command for each of these nodes while it is out of the traffic.
+def _status_and_members(settings_file: Path | None) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    return ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
 
-    Raises:
-        RollStopped: a node did not come back, or a signal came.
-    """
 
-    def answers() -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-        return ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
+def _waiter(settings_file: Path | None, skipped: Sequence[str]) -> Waiter:
+    return Waiter(_agent(load(settings_file).serf), _show_line, skipped)
 
-    note_act(settings_file, f"roll {len(nodes)} nodes: {' '.join(roll.command)}", "")
-    asyncio.run(carry_out(roll, nodes, _agent(load(settings_file).serf), answers, _show_line))
-    return 0
+
+def _show_nodes(nodes: Sequence[str]) -> None:
+    sys.stdout.write("\n".join(nodes) + "\n")
+    sys.stdout.flush()
 
 
 def _agent(serf: SerfSettings) -> AgentAccess:
@@ -90,17 +93,15 @@ def note_act(settings_file: Path | None, act: str, reason: str) -> None:
 
 def set_state(
     settings_file: Path | None, names: list[str], word: str, within_s: float, show: Show, reason: str = ""
-) -> int:
+) -> None:
     """Make nodes set their tag `state` to `word`, and wait until the cluster shows it.
 
     Every balancer logs it, with the `reason`.
 
     Raises:
-        NodeUnknown: no alive node has one of the names, or several have it, or there is no such service; no node was
-            changed.
+        NodeUnknown: no alive node has one of the names, or several have it; no node was changed.
         NodeUnmoved: at least one node does not have the state; the others have it.
     """
-    _refuse_unknown_services(settings_file, {service for name in names for service in name.split("/")[1:]})
     serf, state = load(settings_file).serf, AdminState(word)
     agent, timeouts = _agent(serf), ChangeTimeouts(serf.request_timeout_s, within_s)
     outcomes = asyncio.run(change_state(agent.address, agent.auth_key, names, state, timeouts))
@@ -108,14 +109,19 @@ def set_state(
     show(states_answer(outcomes, state))
     if problems := refusals(outcomes, state):
         raise NodeUnmoved("\n".join(problems))
-    return 0
 
 
-def _refuse_unknown_services(settings_file: Path | None, services: set[str]) -> None:
-    """Raise NodeUnknown for a service that the daemon here does not have; without a daemon, that is not known."""
+def refuse_unknown_services(settings_file: Path | None, names: list[str]) -> None:
+    """Raise NodeUnknown for a service that the daemon here does not have; without a daemon, that is not known.
+
+    A service for which some node has a state is accepted, so that the state can be ended after the service has.
+    """
+    services = {service for name in names for service in name.split("/")[1:]}
     if not services:
         return
     with contextlib.suppress(DaemonUnreachable):
         known = [service["name"] for service in ask_daemon(settings_file, "/v1/status?limit=1")["services"]]
-        if unknown := sorted(services.difference(known)):
+        agent = _agent(load(settings_file).serf)
+        nodes = nodes_of(asyncio.run(members(agent.address, agent.auth_key)))
+        if unknown := sorted(services.difference(known, *(node.service_states for node in nodes))):
             raise NodeUnknown(f"there is no service {', '.join(map(repr, unknown))}; there are: {', '.join(known)}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator, Mapping
-from functools import partial
 
 from rosterd.admin.on_demand import impatient_master
 from rosterd.api.balancers import alive_balancers
@@ -14,7 +13,6 @@ from rosterd.model import Snapshot
 from rosterd.model.balancer import BalancerState
 from rosterd.reconcile.parts import Loop
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.reporter import report_of
 from rosterd.serf.anti_entropy import AntiEntropy
 from rosterd.serf.balancer_query import QUERY, states_in
 from rosterd.serf.balancer_responder import BalancerResponder
@@ -58,7 +56,7 @@ def serf_parts(settings: Settings, loop: Loop) -> Iterator[Part]:
     yield BalancerResponder(
         address=serf.host_port,
         auth_key=auth_key,
-        answers=balancer_answers(partial(report_of, loop), impatient_master(settings.proxy)),
+        answers=balancer_answers(loop, impatient_master(settings.proxy)),
         waits=(serf.backoff_first_s, serf.backoff_max_s),
         rng=random.SystemRandom(),
     ).run

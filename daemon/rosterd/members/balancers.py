@@ -9,10 +9,11 @@ Rules:
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from ipaddress import IPv4Address
 
 from rosterd.members.table import Table
-from rosterd.model import Address, Balancer, Balancers, Member, Status
+from rosterd.model import Address, Balancer, Balancers, Member, MemberRecord, Status
 
 ROLE = "balancer"
 
@@ -32,3 +33,20 @@ def balancers_of(table: Table, own: Address | None) -> Balancers:
     found = {balancer.name: balancer for *_, balancer in sorted(members, key=lambda member: member[:3])}
     this = next((each for each in found.values() if each.address == own), UNKNOWN.this)
     return Balancers(this, tuple(each for _, each in sorted(found.items()) if each is not this))
+
+
+def lost_balancers(records: Iterable[MemberRecord]) -> list[MemberRecord]:
+    """Return the balancers whose agent has failed, and has not restarted under another name.
+
+    Their HAProxy may still serve, with the servers that it had.
+    """
+    balancers = [record for record in records if record.tags.get(b"role") == ROLE.encode()]
+    alive = [record for record in balancers if record.status == b"alive"]
+    nodes, endpoints = {_node(each) for each in alive}, {(each.address, each.port) for each in alive}
+    failed = (record for record in balancers if record.status == b"failed")
+    lost = (each for each in failed if _node(each) not in nodes and (each.address, each.port) not in endpoints)
+    return list({_node(each): each for each in lost}.values())
+
+
+def _node(record: MemberRecord) -> bytes:
+    return record.tags.get(b"node") or record.name

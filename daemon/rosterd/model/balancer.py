@@ -32,11 +32,13 @@ class BalancerState:
 
 @dataclass(frozen=True, slots=True)
 class ServerUse:
-    """The use of one server by the HAProxy of one balancer. Source: `show stat` of all its workers.
-
-    `serves` is true if the server gets new requests. `sessions` is the number of requests and TCP connections in
-    progress, those of old workers included.
-    """
+    """The verdicts of one balancer on one node. `serf/server_use_query.py` has the meaning of each field."""
 
     serves: bool
     sessions: int
+    not_idle: str = ""
+    unhealthy: str = ""
+    not_back: str = ""
+    checked_s: float = 0.0
+    services: int = 0
+    slow_start_s: float = 0.0

@@ -1,37 +1,96 @@
-"""How much a server is in use, on every worker: what an operator waits for before a node is stopped."""
+"""Reads from every worker of HAProxy, old ones included, what it does with some servers; closes their connections."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 
-from rosterd.model.balancer import ServerUse
+from rosterd.errors import ProxyUnreachable
+from rosterd.model import ServerKey
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import Worker, by_master
+from rosterd.proxy.runtime_api.master import by_master
+from rosterd.proxy.runtime_api.old_sessions import SHOW_OLD_WORKER, SHOW_SESSIONS, connections_in, sessions_in
 from rosterd.proxy.runtime_api.show_stat import SHOW_SERVER_STAT, stat_rows
 
+MAX_COMMANDS = 50
+"""Maximum number of commands in one line to HAProxy."""
 
-async def server_use(master: Master, server: str, services: Collection[str]) -> ServerUse:
-    """Ask all workers for a server of these services, or of all if none is given.
+
+@dataclass(frozen=True, slots=True)
+class ServerStat:
+    """A server's row of `show stat`. `sessions` includes its queue; `is_throttled` is HAProxy's own slow start."""
+
+    service: str
+    name: str
+    status: str
+    weight: int
+    sessions: int
+    check_status: str = ""
+    check_code: str = ""
+    check_duration_s: float = 0.0
+    is_throttled: bool = False
+
+    @property
+    def is_open(self) -> bool:
+        """True if it gets requests whenever its health check passes."""
+        return self.weight > 0 and not self.status.startswith(("MAINT", "DRAIN"))
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerUse:
+    """The servers in one worker.
+
+    `unassigned` is the number of client connections of an old worker whose next request may go to one of them. HAProxy
+    refuses every change of a server in an old worker, so a drain does not reach it.
+    """
+
+    pid: int
+    is_old: bool
+    servers: tuple[ServerStat, ...]
+    unassigned: int = 0
+
+
+async def read_workers(master: Master, names: Collection[str], services: Collection[str]) -> tuple[WorkerUse, ...]:
+    """Ask all workers for the servers of these names, in these services or in all if none is given.
 
     Raises `ProxyUnreachable` or `ProxyGarbled`.
     """
+    processes, found = await master.processes(), []
+    for worker in (*processes.workers, *processes.old_workers):
+        answer = await master.socket.ask(by_master(SHOW_SERVER_STAT, worker.pid))
+        servers = tuple(each for each in _servers(answer, names) if not services or each.service in services)
+        is_old, unassigned = worker in processes.old_workers, 0
+        if is_old and any(each.is_open for each in servers):
+            answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
+            assigned = {session.client for session in sessions_in(answer) if session.server}
+            unassigned = max(0, connections_in(answer) - len(assigned))
+        found.append(WorkerUse(worker.pid, is_old, servers, unassigned))
+    if not processes.workers or (await master.processes()).workers != processes.workers:
+        raise ProxyUnreachable("HAProxy is being reloaded")
+    return tuple(found)
 
-    async def rows_of(workers: Iterable[Worker]) -> list[tuple[bool, int]]:
-        found: list[tuple[bool, int]] = []
-        for worker in workers:
-            found += _rows(await master.socket.ask(by_master(SHOW_SERVER_STAT, worker.pid)), server, services)
-        return found
 
-    processes = await master.processes()
-    current, old = await rows_of(processes.workers), await rows_of(processes.old_workers)
-    return ServerUse(any(serves for serves, _ in current), sum(sessions for _, sessions in current + old))
+async def close_sessions(master: Master, worker: WorkerUse, servers: Collection[ServerKey]) -> None:
+    """Close the connections of these servers in a worker. Raises `ProxyUnreachable`."""
+    if worker.is_old:
+        sessions = sessions_in(await master.socket.ask(by_master(SHOW_SESSIONS, worker.pid)))
+        commands = [f"shutdown session {each.id}" for each in sessions if (each.service, each.server) in servers]
+    else:
+        commands = [f"shutdown sessions server {service}/{name}" for service, name in servers]
+    for first in range(0, len(commands), MAX_COMMANDS):
+        await master.socket.ask(by_master(";".join(commands[first : first + MAX_COMMANDS]), worker.pid))
 
 
-def _rows(answer: str, server: str, services: Collection[str]) -> Iterator[tuple[bool, int]]:
-    """Yield whether the server gets new requests, and its sessions, for each of the services."""
+def _servers(answer: str, names: Collection[str]) -> Iterator[ServerStat]:
     header, *lines = answer.splitlines(keepends=True) or [""]
-    meant = "".join([header, *(line for line in lines if f",{server}," in line or not line.strip())])
-    rows = stat_rows(SHOW_SERVER_STAT, meant, texts=("pxname", "svname", "status"), numbers=("scur", "weight"))
-    for service, name, status, sessions, weight in rows:
-        if name == server and (not services or service in services):
-            yield int(weight) > 0 and status.startswith(("UP", "no check")), int(sessions)
+    meant = (line for line in lines if not line.strip() or line.partition(",")[2].partition(",")[0] in names)
+    rows = stat_rows(
+        SHOW_SERVER_STAT,
+        "".join([header, *meant]),
+        texts=("pxname", "svname", "status", "check_status", "check_code", "check_duration", "throttle"),
+        numbers=("weight", "scur", "qcur"),
+    )
+    for service, name, status, check, code, duration_ms, throttle, weight, running, queued in rows:
+        duration_s = int(duration_ms) / 1000 if duration_ms.isdecimal() else 0.0
+        sessions = int(running) + int(queued)
+        yield ServerStat(service, name, status, int(weight), sessions, check, code, duration_s, bool(throttle))

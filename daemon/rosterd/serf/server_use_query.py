@@ -1,23 +1,61 @@
-"""The Serf query for the use of one server on each balancer, and the form of its answers. No I/O.
+"""The Serf queries that ask each balancer whether a node is idle or back, and their wire format. No I/O.
 
-The payload is the server's name, with `/SERVICE` behind it for some services alone. An answer is JSON: `serves` and
-`sessions`, or `error` with the reason. As in `balancer_query`, any member can send an answer.
+`api/node_use.py` decides both; whoever asks only collects the answers. Both queries go to the members with the tag
+`role=balancer`. The payload is the node's Serf name, followed by `/SERVICE` once or more for some services alone.
+
+`rosterd-server-use` changes nothing. `rosterd-close` first closes the node's connections, in the services in which the
+node is out of the traffic. The answer to both is a JSON object:
+
+| field | meaning |
+|---|---|
+| `not_idle` | why the node is not idle on this balancer; empty if it is |
+| `unhealthy` | why it does not pass its health checks, drained or not; empty if it does |
+| `not_back` | why it is not back; empty if it is |
+| `checked_s` | the checks that passed began at most this many seconds ago |
+| `services` | number of services behind `unhealthy` and `not_back`; 0 if this balancer has none for the node |
+| `slow_start_s` | the longest slow start of these services |
+| `serves`, `sessions` | whether it gets new requests, and how many are in progress; all that older releases read |
+| `error` | instead of all others: why the balancer does not know |
+
+A node is idle when every balancer answers with an empty `not_idle`. It is back when every balancer answers with an
+empty `not_back` and a `checked_s` below the time since the command, and some balancer has `services`. Anything else is
+unknown, which is neither: silence, `error`, an answer without `not_idle` (an older release), and a balancer whose
+member has failed (`members.balancers.lost_balancers`). Queries can be lost, so ask again until a deadline.
+
+As in `balancer_query`, any member can send an answer.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
+from dataclasses import asdict, dataclass
 from typing import Final
 
-from rosterd.escaping import SHOWN_LENGTH, escaped
 from rosterd.members.validation import NAME
 from rosterd.model.balancer import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidAnswer
+from rosterd.serf.balancer_query import MAX_AGE_S, MAX_PAYLOAD, InvalidAnswer
 
 QUERY: Final = "rosterd-server-use"
+CLOSE: Final = "rosterd-close"
 
-MAX_SESSIONS: Final = 1_000_000_000
+MAX_REASON: Final = 200
+"""Three reasons of this length fit into `MAX_PAYLOAD` with the other fields."""
+
+_NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\]')
+"""What is not printable, or takes more than one byte in JSON."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """A balancer without a verdict. `in_use` is true if an older release reports that the node serves or is busy."""
+
+    why: str
+    in_use: bool = False
+
+
+INVALID: Final = Unknown("its answer is not valid")
 
 
 def payload_for(server: str, services: Sequence[str]) -> bytes:
@@ -39,25 +77,41 @@ def asked_in(payload: bytes) -> tuple[str, tuple[str, ...]]:
 
 def answer_of(use: ServerUse) -> bytes:
     """Return the answer for the use of a server."""
-    return json.dumps({"serves": use.serves, "sessions": use.sessions}).encode()
+    fields = {key: _plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
+    return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def refusal_of(reason: str) -> bytes:
     """Return the answer of a balancer that does not know the use."""
-    return json.dumps({"error": reason[:SHOWN_LENGTH]}).encode()
+    return json.dumps({"error": _plain(reason)}).encode()
 
 
-def use_in(payload: bytes) -> ServerUse | str:
-    """Return the use of the server, or the reason why the balancer does not know it; what is no answer is one too."""
+def use_in(payload: bytes) -> ServerUse | Unknown:
+    """Parse an answer. Fields that a later release has added are ignored."""
     try:
-        answer = json.loads(payload[: MAX_PAYLOAD + 1])
+        answer = json.loads(payload)
     except (ValueError, RecursionError):
-        answer = None
-    if not isinstance(answer, dict):
-        return "its answer is not valid"
-    if isinstance(reason := answer.get("error"), str):
-        return escaped(reason[:SHOWN_LENGTH])
-    serves, sessions = answer.get("serves"), answer.get("sessions")
-    if not isinstance(serves, bool) or type(sessions) is not int or not 0 <= sessions <= MAX_SESSIONS:
-        return "its answer is not valid"
-    return ServerUse(serves, sessions)
+        return INVALID
+    match answer:
+        case {"error": str(reason)}:
+            return Unknown(_plain(reason))
+        case {
+            "serves": bool(serves),
+            "sessions": int(sessions),
+            "not_idle": str(not_idle),
+            "unhealthy": str(unhealthy),
+            "not_back": str(not_back),
+            "checked_s": int() | float() as checked_s,
+            "services": int(services),
+            "slow_start_s": int() | float() as slow_start_s,
+        } if all(0 <= number <= MAX_AGE_S for number in (sessions, checked_s, services, slow_start_s)):
+            reasons = _plain(not_idle), _plain(unhealthy), _plain(not_back)
+            return ServerUse(serves, sessions, *reasons, checked_s, services, slow_start_s)
+        case {"serves": bool(serves), "sessions": int(sessions)} if sessions >= 0 and "not_idle" not in answer:
+            return Unknown("it runs an older rosterd, which cannot tell", in_use=serves or sessions > 0)
+        case _:
+            return INVALID
+
+
+def _plain(reason: str) -> str:
+    return _NOT_PLAIN.sub("?", reason[:MAX_REASON])

@@ -67,6 +67,15 @@ def test_roll_leaves_each_service_its_minimum() -> None:
     assert len(too_few_left(status, members, ["web3"])) == 1
 
 
+def test_ejected_server_and_one_without_weight_are_no_substitute() -> None:
+    shop = service("shop", server("web1"), server("web2"), server("web3", weight=0))
+    status = quiet(shop | {"ejected": [{"server": "web2"}]})
+    members = {"members": [{"name": f"web{n}", "node": f"web{n}"} for n in (1, 2, 3)]}
+    assert len(last_servers(status, members, ["web1"])) == len(too_few_left(status, members, ["web1"])) == 1
+    assert last_servers(status, members, ["web2"]) == []
+    assert too_few_left(status, members, ["web1"], rolled=["web2"]) == []
+
+
 def test_remedy_is_a_serf_command_to_run_on_the_node() -> None:
     assert [command_on_node(state, ["state"]) for state in AdminState] == [
         "serf tags -delete state",

@@ -1,36 +1,81 @@
-"""The end of `rosterd drain --wait`, and its output until then."""
+"""How the verdicts of the balancers add up."""
 
 from __future__ import annotations
 
-import json
+import asyncio
+from collections.abc import AsyncIterator
 
 import pytest
 
-from rosterd.cli.node_use import AgentAccess, wait_unused
+from rosterd.cli.node_use import AgentAccess, Waiter
 from rosterd.errors import NodeInUse
+from rosterd.model.balancer import ServerUse
+from rosterd.serf.server_use_query import answer_of
 from tests.support.serf_fake import FakeAgent, FakeMember
 
+IDLE = ServerUse(serves=False, sessions=0)
 
-async def test_requests_are_unknown_without_a_balancer() -> None:
-    """A balancer whose agent lacks the tag `role=balancer` may still have requests for the node."""
-    serf = FakeAgent()
-    serf.members["web1"] = FakeMember("web1")
-    await serf.start()
+
+@pytest.fixture
+async def serf() -> AsyncIterator[FakeAgent]:
+    agent = FakeAgent()
+    agent.members["web1"] = FakeMember("web1")
+    await agent.start()
+    yield agent
+    await agent.close()
+
+
+def add_balancer(serf: FakeAgent, name: str, answer: ServerUse | bytes, node: str = "", status: str = "alive") -> None:
+    tags = {"role": "balancer", "node": node or name}
+    serf.members[name] = FakeMember(name, f"127.77.0.{len(serf.members)}", tags=tags, status=status)
+    serf.handlers[name] = lambda _: answer if isinstance(answer, bytes) else answer_of(answer)
+
+
+def waiter(serf: FakeAgent, *skipped: str) -> Waiter:
+    return Waiter(AgentAccess(serf.rpc_address, None), lambda _: None, skipped)
+
+
+async def test_requests_are_unknown_without_a_balancer(serf: FakeAgent) -> None:
     with pytest.raises(NodeInUse, match="no alive member has the tag role=balancer"):
-        await wait_unused(AgentAccess(serf.rpc_address, None), ["web1"], 0.0, lambda _: None)
-    await serf.close()
+        await waiter(serf).idle(["web1"], 0)
 
 
-async def test_each_node_in_use_has_a_line_while_the_command_waits() -> None:
-    """The lines are printed again only if one of them has changed."""
-    serf = FakeAgent()
-    sessions = iter([2, 1, 2, 1, 0, 0])
-    serf.members["lb1"] = FakeMember("lb1", tags={"role": "balancer"})
-    serf.handlers["lb1"] = lambda _: json.dumps({"serves": False, "sessions": next(sessions)}).encode()
-    for name in ("web1", "web2"):
-        serf.members[name] = FakeMember(name)
-    await serf.start()
+async def test_progress_is_shown_once_while_it_stays_the_same(serf: FakeAgent) -> None:
+    reasons = iter(["2 in progress", "2 in progress", ""])
+    add_balancer(serf, "lb1", IDLE)
+    serf.handlers["lb1"] = lambda _: answer_of(ServerUse(False, 0, next(reasons)))
     lines: list[str] = []
-    await wait_unused(AgentAccess(serf.rpc_address, None), ["web1", "web2"], 60.0, lines.append)
-    await serf.close()
-    assert lines == ["web1: lb1: 2 in progress", "web2: lb1: 1 in progress"]
+    await Waiter(AgentAccess(serf.rpc_address, None), lines.append).idle(["web1"], 60)
+    assert lines == ["web1: lb1: 2 in progress"]
+
+
+async def test_failed_balancer_counts_until_its_agent_has_restarted(serf: FakeAgent) -> None:
+    add_balancer(serf, "lb1", IDLE)
+    add_balancer(serf, "lb2-a", IDLE, "lb2", "failed")
+    add_balancer(serf, "lb3", IDLE, status="left")
+    with pytest.raises(NodeInUse, match=r"^web1: lb2: unknown, [^;]*--skip-balancer lb2\)$"):
+        await waiter(serf).idle(["web1"], 0)
+    await waiter(serf, "lb2").idle(["web1"], 0)
+    add_balancer(serf, "lb2-b", IDLE, "lb2")
+    await waiter(serf).idle(["web1"], 0)
+
+
+async def test_older_balancer_is_unknown_and_its_requests_count_even_if_it_is_skipped(serf: FakeAgent) -> None:
+    add_balancer(serf, "lb1", b'{"serves": false, "sessions": 0}')
+    with pytest.raises(NodeInUse, match=r"older rosterd.*--skip-balancer lb1"):
+        await waiter(serf).idle(["web1"], 0)
+    await waiter(serf, "lb1").idle(["web1"], 0)
+    add_balancer(serf, "lb1", b'{"serves": false, "sessions": 1}')
+    with pytest.raises(NodeInUse, match="lb1: still uses it"):
+        await waiter(serf, "lb1").idle(["web1"], 0)
+
+
+async def test_back_needs_a_service_and_a_check_that_began_after_the_command(serf: FakeAgent) -> None:
+    now = asyncio.get_running_loop().time()
+    add_balancer(serf, "lb1", IDLE)
+    with pytest.raises(NodeInUse, match="no balancer has a service"):
+        await waiter(serf).back(["web1"], now, 0)
+    add_balancer(serf, "lb2", ServerUse(True, 0, checked_s=1000, services=1))
+    with pytest.raises(NodeInUse, match="lb2: waiting for a new health check"):
+        await waiter(serf).back(["web1"], now, 0)
+    await waiter(serf).back(["web1"], now - 1000, 0)

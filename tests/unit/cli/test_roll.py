@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import sys
@@ -12,9 +11,12 @@ from typing import Any
 
 import pytest
 
-from rosterd.cli.node_use import AgentAccess
+from rosterd.cli.node_use import AgentAccess, Waiter
 from rosterd.cli.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
+from rosterd.model.balancer import ServerUse
+from rosterd.serf import roll_lock
+from rosterd.serf.server_use_query import answer_of
 from tests.support.serf_fake import FakeAgent, FakeMember
 
 NODES = ("web1", "web2", "web3")
@@ -40,40 +42,42 @@ class Cluster:
         self.serf.members["lb1"] = FakeMember("lb1", tags={"role": "balancer"})
         self.serf.handlers["lb1"] = self._use
         for name in NODES:
-            self.serf.members[name] = FakeMember(name)
+            self.serf.members[name] = FakeMember(name, tags={"role": "backend"})
             self.serf.handlers[name] = self._set
 
     @property
     def drained(self) -> list[str]:
         """The nodes that get no traffic."""
-        return [name for name in NODES if self.serf.members[name].tags]
+        return [name for name in NODES if "state" in self.serf.members[name].tags]
 
     def answers(self) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
         """Return the status, with one service that all nodes serve, and the members."""
         if not self.daemon_answers:
             raise DaemonUnreachable("no answer")
         self.daemon_answers -= 1
-        servers = [{"name": name, "up": True, "state": "ready"} for name in (*NODES, "web4")]
+        servers = [{"name": name, "up": True, "state": "ready", "weight": 1} for name in (*NODES, "web4")]
         members = [{"name": name, "node": name} for name in NODES]
         return {"services": [{"name": "web", "min_servers": 1, "servers": servers}]}, {"members": members}
 
     async def roll(self, command: Sequence[str], at_most: int = 1, command_s: float = 20) -> None:
         """Roll over all nodes."""
-        steps = Roll(tuple(command), at_most, wait_s=20, command_s=command_s)
-        await carry_out(steps, NODES, AgentAccess(self.serf.rpc_address, None), self.answers, lambda _: None)
+        steps = Roll(tuple(command), {"role": "backend"}, "", at_most, wait_s=20, command_s=command_s)
+        await carry_out(steps, Waiter(AgentAccess(self.serf.rpc_address, None), lambda _: None), self.answers)
 
     def _set(self, payload: bytes) -> bytes:
         state, name = payload.decode().split()
-        self.serf.set_tags(name, {} if state == "ready" else {"state": state})
+        self.serf.set_tags(name, {"role": "backend"} | ({} if state == "ready" else {"state": state}))
         return b"ok"
 
     def _use(self, payload: bytes) -> bytes:
-        return json.dumps({"serves": payload.decode().strip() not in self.drained, "sessions": 0}).encode()
+        is_out = payload.decode().strip() in self.drained
+        return answer_of(ServerUse(not is_out, 0, "" if is_out else "serves", "", "out" if is_out else "", services=1))
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[Cluster]:
-    """The cluster, with its agent started."""
+async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
+    """The cluster, with its agent started. The fake's members cannot tell queries apart, so the lock asks none."""
+    monkeypatch.setattr(roll_lock, "ATTEMPTS", 0)
     cluster = Cluster()
     await cluster.serf.start()
     yield cluster
@@ -88,10 +92,10 @@ async def test_only_the_node_with_the_failed_command_stays_drained(cluster: Clus
     assert "web3 ended" not in str(stopped.value)
 
 
-async def test_command_that_does_not_exist_stops_the_roll(cluster: Cluster, tmp_path: Path) -> None:
-    with pytest.raises(RollStopped, match=r"the command for web1 cannot be run: .*; it stays drained, until `rosterd"):
+async def test_command_that_does_not_exist_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:
+    with pytest.raises(RollStopped, match=r"web1: the command cannot be run: .*absent: no such program"):
         await cluster.roll([str(tmp_path / "absent")])
-    assert cluster.drained == ["web1"]
+    assert cluster.drained == []
 
 
 async def test_command_that_hangs_is_killed_with_its_children_and_stops_the_roll(
@@ -139,7 +143,7 @@ async def test_roll_with_nohup_continues_after_its_terminal_is_closed(cluster: C
 
 async def test_error_of_a_roll_names_the_last_finished_node_if_the_daemon_stops(cluster: Cluster) -> None:
     """The operator can continue after that node."""
-    cluster.daemon_answers = 1
+    cluster.daemon_answers = 2
     with pytest.raises(RollStopped, match="web2: no answer\n1 of 3 nodes are done; go on with --after web1"):
         await cluster.roll(["true"])
     assert cluster.drained == []

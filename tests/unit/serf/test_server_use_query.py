@@ -5,11 +5,10 @@ import json
 import pytest
 
 from rosterd.cli.node_use import ANSWER_WITHIN_S
-from rosterd.escaping import SHOWN_LENGTH
 from rosterd.model.balancer import ServerUse
-from rosterd.serf.balancer_query import InvalidAnswer
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidAnswer
 from rosterd.serf.balancer_responder import MAX_REST_S, SHARE, rest_s
-from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of, use_in
+from rosterd.serf.server_use_query import INVALID, Unknown, answer_of, asked_in, payload_for, refusal_of, use_in
 
 
 @pytest.mark.parametrize("services", [(), ("shop",), ("shop", "cache")])
@@ -23,19 +22,26 @@ def test_query_without_a_valid_server_is_refused(payload: bytes) -> None:
         asked_in(payload)
 
 
-@pytest.mark.parametrize("use", [ServerUse(serves=True, sessions=0), ServerUse(serves=False, sessions=7)])
+@pytest.mark.parametrize("use", [ServerUse(serves=True, sessions=0), ServerUse(False, 7, "a", "b", "c", 3.5, 2, 120)])
 def test_answer_is_parsed_as_it_was_written(use: ServerUse) -> None:
     assert use_in(answer_of(use)) == use
 
 
-def test_answer_can_be_a_reason_why_the_use_is_unknown() -> None:
-    """The reason is printable text of bounded length."""
-    assert use_in(refusal_of("no HAProxy")) == "no HAProxy"
-    assert use_in(json.dumps({"error": "\x1b[2J" + "x" * 999}).encode()) == "its answer is not valid"
-    shown = use_in(json.dumps({"error": "\x1b[2J\ud800"}).encode())
-    assert isinstance(shown, str)
-    assert shown.isprintable()
-    assert len(refusal_of("x" * 999)) < SHOWN_LENGTH + 20
+@pytest.mark.parametrize("reason", ["x" * 999, '"\\' * 999, "\x1b\ud800\u20ac" * 999])
+def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
+    answer = answer_of(ServerUse(False, 10**9, reason, reason, reason, 123456.789, 10**4, 123456.789))
+    assert len(answer) <= MAX_PAYLOAD
+    assert isinstance(use_in(answer), ServerUse)
+    for refusal in (refusal_of(reason), json.dumps({"error": reason}).encode()):
+        unknown = use_in(refusal)
+        assert isinstance(unknown, Unknown)
+        assert unknown.why.isprintable()
+
+
+@pytest.mark.parametrize(("serves", "sessions", "in_use"), [(False, 0, False), (True, 0, True), (False, 1, True)])
+def test_answer_of_an_older_release_is_unknown(serves: bool, sessions: int, in_use: bool) -> None:
+    answer = json.dumps({"serves": serves, "sessions": sessions}).encode()
+    assert use_in(answer) == Unknown("it runs an older rosterd, which cannot tell", in_use)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +49,7 @@ def test_answer_can_be_a_reason_why_the_use_is_unknown() -> None:
 )
 def test_invalid_answer_is_a_reason(answer: bytes) -> None:
     """The command shows the reason and continues to wait."""
-    assert use_in(answer) == "its answer is not valid"
+    assert use_in(answer) == INVALID
 
 
 @pytest.mark.parametrize("took_s", [0.0, 0.001, 0.1])

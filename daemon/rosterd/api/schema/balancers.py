@@ -46,7 +46,7 @@ class Difference(TypedDict):
 
 
 class Balancers(TypedDict):
-    """All balancers of the cluster: members that are alive, with the tag role=balancer."""
+    """All balancers of the cluster: members with the tag role=balancer that are alive or have failed."""
 
     agree: bool
     """True if all of them answer and serve the same servers."""

@@ -1,0 +1,175 @@
+"""Whether a node is idle or back on this balancer: the one definition for every command that waits for either. Pure.
+
+- Idle: no worker, old or new, has a request on the node or can still send it one.
+- Healthy: in each of the node's services, its last health check has passed.
+- Back: it is healthy and in the traffic, is not ejected, and its slow start is over.
+
+A service in which the node has a state of its own (`state.SERVICE`) counts for the last two only if it is asked for.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+from rosterd.api.stages import stages_of
+from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, ServerKey, Status
+from rosterd.model.balancer import ServerUse
+from rosterd.model.text import Options
+from rosterd.proxy.runtime_api.check_status import FAILURES_BY_NAME, PASSED_NAMES
+from rosterd.proxy.server_use import ServerStat, WorkerUse
+from rosterd.reconcile.report import Report
+from rosterd.settings import ServiceSettings
+
+MAX_SPREAD: Final = 1.5
+"""`spread-checks` lengthens the interval between two checks by at most 50 %."""
+
+_INTER: Final = re.compile(r"(?:^| )inter (\d+)(us|ms|s|m|h|d)?(?= |$)")
+_SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+def server_names(report: Report, name: str) -> frozenset[str]:
+    """Return a member's name with those that its node had before its agent restarted, which may still have requests."""
+    entry = report.table.entries.get(name)
+    if entry is None or entry.subject is None:
+        return frozenset({name})
+    node = entry.node, entry.subject.address
+    gone = (each for each in report.table.entries.values() if each.status is not Status.ALIVE)
+    return frozenset({name, *(e.name for e in gone if e.subject and (e.node, e.subject.address) == node)})
+
+
+def wanted_servers(report: Report, names: Collection[str], services: Collection[str]) -> frozenset[ServerKey]:
+    """Return the servers of these names that should get requests, whatever HAProxy does at the moment."""
+    return frozenset(
+        (service, name)
+        for service, servers in report.decided.lines.items()
+        for name in names
+        if (not services or service in services) and name in servers
+        if servers[name].state is AdminState.READY and servers[name].weight > 0
+    )
+
+
+def use_of(
+    report: Report, options: Mapping[ServerKey, Options], workers: Sequence[WorkerUse], name: str, asked: Sequence[str]
+) -> ServerUse:
+    """Return the verdicts on a member in the services `asked`, or in all. `options` are those of the server lines."""
+    current = [server for worker in workers if not worker.is_old for server in worker.servers]
+    stats = {server.service: server for server in current if server.name == name}
+    entry = report.table.entries.get(name)
+    services = _services(report, entry, asked)
+    unhealthy = _unknown_member(entry) or _joined(
+        {each.name: _unhealthy(report, each, name, stats.get(each.name)) for each in services}
+    )
+    ages = (_check_age_s(report, each, stats[each.name], options) for each in services if each.name in stats)
+    sessions = sum(server.sessions for worker in workers for server in worker.servers)
+    wanted = wanted_servers(report, server_names(report, name), asked)
+    serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
+    in_services = {service for service, _ in wanted} | {server.service for server in serving}
+    return ServerUse(
+        serves=any(server.status.startswith(("UP", "no check")) for server in serving),
+        sessions=sessions,
+        not_idle=", ".join(_not_idle(report, workers, sessions, name, in_services)),
+        unhealthy=unhealthy,
+        not_back=unhealthy or _joined({each.name: _not_back(report, stats[each.name]) for each in services}),
+        checked_s=round(max(ages, default=0.0), 3),
+        services=len(services),
+        slow_start_s=max((each.slow_start_s for each in services), default=0.0),
+    )
+
+
+def _joined(reasons: Mapping[str, str]) -> str:
+    return "; ".join(f"{service}: {reason}" for service, reason in reasons.items() if reason)
+
+
+def _not_idle(
+    report: Report, workers: Sequence[WorkerUse], sessions: int, name: str, services: Collection[str]
+) -> Iterator[str]:
+    if sessions:
+        yield f"{sessions} in progress"
+    if services:
+        is_kept = any(name in report.decided.holds.get(service, {}) for service in services)
+        yield f"still serves it in {', '.join(sorted(services))}{', as no other server is up' if is_kept else ''}"
+    if unassigned := sum(worker.unassigned for worker in workers):
+        yield f"an old worker has {unassigned} open client connections that can still reach it"
+
+
+def _services(report: Report, entry: Entry | None, asked: Sequence[str]) -> Sequence[ServiceSettings]:
+    if entry is None or not isinstance(member := entry.subject, Member):
+        return ()
+    out = {service for service, tags in member.service_tags.items() if tags.state is not AdminState.READY}
+    meant = (each for each in report.services if (each.name in asked if asked else each.name not in out))
+    return [each for each in meant if each.matches(member.tags)]
+
+
+def _unknown_member(entry: Entry | None) -> str:
+    if entry is None or entry.subject is None:
+        return "does not know the node yet"
+    if isinstance(entry.subject, Quarantined):
+        return f"quarantined: {entry.subject.reason}"
+    return "" if entry.status is Status.ALIVE else f"the member is {entry.status.value}"
+
+
+def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: ServerStat | None) -> str:
+    if stat is None or name not in report.decided.lines.get(service.name, {}):
+        stages = stages_of(report, report.table.entries[name])
+        return next((each.text for each in stages if each.service == service.name and not each.holds), "not added yet")
+    if stat.status.startswith("MAINT"):
+        return "in maintenance"
+    running = _running(report, service.name, name)
+    if running is None or running.check_off:
+        return "its health check is not running"
+    result = stat.check_status.removeprefix("* ")
+    if result in FAILURES_BY_NAME:
+        status = f"{result} {stat.check_code}".strip()
+        return f"health check failed: {_request(service)}: {FAILURES_BY_NAME[result]} ({status})"
+    # "UP 1/3" is a server that has just failed a check, or has left maintenance with the result from before it.
+    # A server without a result has no check of its own: it tracks another server, or the template gives it none.
+    is_up = stat.status in ("UP", "DRAIN", "no check") and (not result or result in PASSED_NAMES)
+    return "" if is_up else f"not up yet (HAProxy: {stat.status})"
+
+
+def _request(service: ServiceSettings) -> str:
+    check = service.check
+    return f"{check.method} {check.path}" if service.mode == "http" and check.path else service.mode.upper()
+
+
+def _check_age_s(
+    report: Report, service: ServiceSettings, stat: ServerStat, options: Mapping[ServerKey, Options]
+) -> float:
+    """Return how long ago the last finished check began, at most.
+
+    HAProxy does not report when that was. But it starts the next check one interval after the end of the last, and
+    marks a running one with `*`, which lasts at most an interval to connect and the timeout for the response.
+    """
+    interval_s = service.check.interval_s * report.check_interval_factors.get(service.name, 1)
+    for number, unit in _INTER.findall(" ".join(options.get((service.name, stat.name), ())))[-1:]:
+        interval_s = int(number) * _SECONDS[unit]  # a custom template need not follow the settings
+    running_s = interval_s + service.check.timeout_s if stat.check_status.startswith("*") else 0.0
+    return stat.check_duration_s + MAX_SPREAD * interval_s + running_s
+
+
+def _not_back(report: Report, stat: ServerStat) -> str:
+    server = report.decided.lines[stat.service][stat.name]
+    member = report.table.entries[stat.name].subject
+    if isinstance(member, Member) and (state := member.tags_for(stat.service).state) is not AdminState.READY:
+        return f"its state is {state.value}"
+    if server.is_by_hand:
+        return f"{server.state.value} was set on HAProxy"
+    if server.weight == 0:  # by its tag or the settings, so there is no traffic to wait for
+        return ""
+    running = _running(report, stat.service, stat.name)
+    return _reduced(report, stat) or ("" if running and running.serves else "not in the traffic yet")
+
+
+def _running(report: Report, service: str, name: str) -> RunningServer | None:
+    return report.running.backends.get(service, {}).get(name) if report.running else None
+
+
+def _reduced(report: Report, stat: ServerStat) -> str:
+    """Return why a healthy server has less than its share of the traffic for the time being."""
+    outliers, ramp = report.outliers.get(stat.service), report.ramps.get(stat.service)
+    if outliers and stat.name in outliers.out:
+        return "ejected for its errors"
+    is_ramping = ramp is not None and stat.name in ramp.parts
+    return "slow start is not over" if is_ramping or stat.is_throttled else ""
