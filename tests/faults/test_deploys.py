@@ -156,7 +156,7 @@ def test_idle_connection_of_an_old_worker_can_still_reach_the_node(cluster: Clus
 
 
 @pytest.mark.parametrize("reloads", [False, True])
-def test_connections_are_closed_at_the_deadline_only_with_the_option(cluster: Cluster, reloads: bool) -> None:
+def test_connections_are_closed_at_the_deadline_only_with_the_option(cluster: Cluster, *, reloads: bool) -> None:
     address = cluster.server().address
     port = free_port(address)
     balancer = cluster.balancer(WEB, {"name": "rpc", "mode": "tcp", "bind": f"{address}:{port}", "port": 1})
@@ -192,8 +192,7 @@ def test_ready_waits_for_a_node_to_join_and_names_the_failed_check(cluster: Clus
 
     server.break_checks()
     last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
-    assert "nodes: health check failed: GET /check" in last
-    assert "503" in last
+    assert "nodes: health check failed: GET /check returned 503" in last
 
 
 def test_check_from_before_the_command_does_not_count(cluster: Cluster) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
 from rosterd.api.stages import stages_of
@@ -27,6 +28,14 @@ MAX_SPREAD: Final = 1.5
 
 _INTER: Final = re.compile(r"(?:^| )inter (\d+)(us|ms|s|m|h|d)?(?= |$)")
 _SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+@dataclass(frozen=True, slots=True)
+class CheckTiming:
+    """What decides when checks run besides the settings of a service: the `options` of the server lines."""
+
+    options: Mapping[ServerKey, Options]
+    default_timeout_s: float
 
 
 def server_names(report: Report, name: str) -> frozenset[str]:
@@ -51,9 +60,9 @@ def wanted_servers(report: Report, names: Collection[str], services: Collection[
 
 
 def use_of(
-    report: Report, options: Mapping[ServerKey, Options], workers: Sequence[WorkerUse], name: str, asked: Sequence[str]
+    report: Report, timing: CheckTiming, workers: Sequence[WorkerUse], name: str, asked: Sequence[str]
 ) -> ServerUse:
-    """Return the verdicts on a member in the services `asked`, or in all. `options` are those of the server lines."""
+    """Return the verdicts on a member in the services `asked`, or in all."""
     current = [server for worker in workers if not worker.is_old for server in worker.servers]
     stats = {server.service: server for server in current if server.name == name}
     entry = report.table.entries.get(name)
@@ -61,7 +70,7 @@ def use_of(
     unhealthy = _unknown_member(entry) or _joined(
         {each.name: _unhealthy(report, each, name, stats.get(each.name)) for each in services}
     )
-    ages = (_check_age_s(report, each, stats[each.name], options) for each in services if each.name in stats)
+    ages = (_check_age_s(report, each, stats[each.name], timing) for each in services if each.name in stats)
     sessions = sum(server.sessions for worker in workers for server in worker.servers)
     wanted = wanted_servers(report, server_names(report, name), asked)
     serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
@@ -121,31 +130,25 @@ def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: Server
         return "its health check is not running"
     result = stat.check_status.removeprefix("* ")
     if result in FAILURES_BY_NAME:
-        status = f"{result} {stat.check_code}".strip()
-        return f"health check failed: {_request(service)}: {FAILURES_BY_NAME[result]} ({status})"
+        details = replace(report.check_details, statuses={(service.name, name): stat.check_code})
+        return details.why_down(service.name, replace(running, check_failure=FAILURES_BY_NAME[result]))
     # "UP 1/3" is a server that has just failed a check, or has left maintenance with the result from before it.
     # A server without a result has no check of its own: it tracks another server, or the template gives it none.
     is_up = stat.status in ("UP", "DRAIN", "no check") and (not result or result in PASSED_NAMES)
     return "" if is_up else f"not up yet (HAProxy: {stat.status})"
 
 
-def _request(service: ServiceSettings) -> str:
-    check = service.check
-    return f"{check.method} {check.path}" if service.mode == "http" and check.path else service.mode.upper()
-
-
-def _check_age_s(
-    report: Report, service: ServiceSettings, stat: ServerStat, options: Mapping[ServerKey, Options]
-) -> float:
+def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, timing: CheckTiming) -> float:
     """Return how long ago the last finished check began, at most.
 
     HAProxy does not report when that was. But it starts the next check one interval after the end of the last, and
     marks a running one with `*`, which lasts at most an interval to connect and the timeout for the response.
     """
     interval_s = service.check.interval_s * report.check_interval_factors.get(service.name, 1)
-    for number, unit in _INTER.findall(" ".join(options.get((service.name, stat.name), ())))[-1:]:
+    for number, unit in _INTER.findall(" ".join(timing.options.get((service.name, stat.name), ())))[-1:]:
         interval_s = int(number) * _SECONDS[unit]  # a custom template need not follow the settings
-    running_s = interval_s + service.check.timeout_s if stat.check_status.startswith("*") else 0.0
+    timeout_s = service.check.timeout_s or timing.default_timeout_s
+    running_s = interval_s + timeout_s if stat.check_status.startswith("*") else 0.0
     return stat.check_duration_s + MAX_SPREAD * interval_s + running_s
 
 

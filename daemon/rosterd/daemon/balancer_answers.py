@@ -9,7 +9,7 @@ from functools import partial
 import structlog
 
 from rosterd.api.balancers import own_state
-from rosterd.api.node_use import server_names, use_of, wanted_servers
+from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
 from rosterd.errors import ProxyError
 from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import close_sessions, read_workers
@@ -50,7 +50,8 @@ def balancer_answers(loop: Loop, master: Master) -> Mapping[str, Answer]:
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
         contents = loop.decider.outcome.desired.contents if loop.decider.outcome else None
-        options = contents.options if contents else {}
-        return server_use_query.answer_of(use_of(report_of(loop), options, workers, name, services))
+        proxy = loop.rollout.last_good_or_candidate.settings.proxy
+        timing = CheckTiming(contents.options if contents else {}, proxy.server_timeout_s)
+        return server_use_query.answer_of(use_of(report_of(loop), timing, workers, name, services))
 
     return {balancer_query.QUERY: state, server_use_query.QUERY: use, server_use_query.CLOSE: partial(use, closes=True)}

@@ -18,12 +18,12 @@ def serving(digest: str, for_s: float, **digests: str) -> BalancerState:
     return replace(ALIKE, servers_digest=digest, serving_for_s=for_s, digests=digests)
 
 
-def answer(states: Mapping[str, BalancerState], *silent: str) -> Balancers:
+def answer(states: Mapping[str, BalancerState], *silent: str, gone: str = "left") -> Balancers:
     """Return the answer for these balancers, of which lb1 is the own one."""
     names = [*states, *silent]
     table = table_of(
         *(record(name, f"10.0.1.{number}", role="balancer") for number, name in enumerate(names, 1)),
-        record("gone", "10.0.1.99", "failed", role="balancer"),
+        record("gone", "10.0.1.99", gone, role="balancer"),
         record("web", "10.0.2.1", role="backend"),
     )
     return balancers_answer(replace(at_work(), table=table, own_address=ip_address("10.0.1.1")), states)
@@ -39,6 +39,12 @@ def test_balancers_that_serve_the_same_agree() -> None:
     assert found["agree"]
     assert sentences(found) == lasting(found) == []
     assert [(each["name"], each["is_self"]) for each in found["balancers"]] == [("lb1", True), ("lb2", False)]
+
+
+def test_balancer_whose_agent_has_failed_is_listed() -> None:
+    found = answer({"lb1": ALIKE}, gone="failed")
+    assert [(each["name"], each["answers"]) for each in found["balancers"]] == [("lb1", True), ("gone", False)]
+    assert [each["balancers"] for each in found["differences"]] == [["gone"]]
 
 
 def test_balancer_that_differs_is_named_with_its_services_and_the_time() -> None:

@@ -68,7 +68,7 @@ def test_roll_leaves_each_service_its_minimum() -> None:
 
 
 def test_ejected_server_and_one_without_weight_are_no_substitute() -> None:
-    shop = service("shop", server("web1"), server("web2"), server("web3", weight=0))
+    shop = service("shop", server("web1"), server("web2"), server("web3", weight=0), min_servers=1)
     status = quiet(shop | {"ejected": [{"server": "web2"}]})
     members = {"members": [{"name": f"web{n}", "node": f"web{n}"} for n in (1, 2, 3)]}
     assert len(last_servers(status, members, ["web1"])) == len(too_few_left(status, members, ["web1"])) == 1

@@ -135,7 +135,7 @@ async def test_results_before_the_loss_of_the_agent_are_printed(cluster: Cluster
     result = await running
     assert result.exit_code == 10
     assert result.stdout.startswith("web1 (web1-a1) is in maintenance; seen")
-    assert result.stderr.startswith("rosterd: web2 may have done it or not: Serf agent at 127.0.0.1:")
+    assert result.stderr.splitlines()[-1].startswith("rosterd: web2 may have done it or not: Serf agent at 127.0.0.1:")
     assert result.stderr.endswith("; on the node itself: serf tags -set state=maint\n")
 
 

@@ -39,7 +39,7 @@ def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
 
 
 @pytest.mark.parametrize(("serves", "sessions", "in_use"), [(False, 0, False), (True, 0, True), (False, 1, True)])
-def test_answer_of_an_older_release_is_unknown(serves: bool, sessions: int, in_use: bool) -> None:
+def test_answer_of_an_older_release_is_unknown(*, serves: bool, sessions: int, in_use: bool) -> None:
     answer = json.dumps({"serves": serves, "sessions": sessions}).encode()
     assert use_in(answer) == Unknown("it runs an older rosterd, which cannot tell", in_use)
 
