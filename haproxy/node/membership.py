@@ -1,12 +1,9 @@
-"""Decides which files a machine gets when it joins a cluster, and reads from replies how the cluster sees it. No I/O.
-
-`node_command.py` writes the files and sends the requests.
-"""
+"""The files of a machine that has joined a cluster, and the members that its agent lists. No I/O."""
 
 from __future__ import annotations
 
-import csv
 import json
+import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +17,13 @@ RPC_KEY = ETC / "rpc_key"
 STATE = Path("/var/lib/rosterd-node")
 KEYRING = STATE / "keyring"
 """The gossip keys. The agent keeps the file up to date when they are changed."""
+TAGS = STATE / "serf-tags.json"
+"""The node's tags. The agent keeps the file up to date too, and reads it at each start."""
 ORDER = Path("/etc/systemd/system/rosterd-agent.service.d/stops-first.conf")
+
+VERSION_VARIABLE = "NODE_FILES_VERSION"
+VERSION = 1
+"""The version of all these files. Serf writes two of them, so only SETTINGS states it; without the line it is 1."""
 
 BALANCER = "balancer"
 """The role of the nodes whose HAProxy serves the others."""
@@ -34,6 +37,14 @@ After=multi-user.target
 """
 
 
+_IDENTITY = ("NODE", "SERF_ROLE", "SERVICE_PORT", "NODE_ADDRESS")
+_VARIABLE = re.compile(r"\s*([A-Za-z_]\w*)\s*=([^\0\ufffd]*)")
+
+
+class SettingsFileError(Exception):
+    """The agent's settings file is damaged, or is of a newer release."""
+
+
 @dataclass(frozen=True, slots=True)
 class Node:
     """A machine as a member of a cluster."""
@@ -44,6 +55,7 @@ class Node:
     address: str | None
     seeds: tuple[str, ...]
     key: str = field(repr=False)
+    tags: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,28 +64,40 @@ class File:
 
     path: Path
     text: str = field(repr=False)
-    is_secret: bool = False
 
     @property
     def shown(self) -> str:
         """The file as a dry run prints it."""
-        return f"{self.path}:\n" + ("    (a secret)\n" if self.is_secret else _indented(self.text))
+        return f"{self.path}:\n" + ("    (a secret)\n" if self.path == KEYRING else _indented(self.text))
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
-    """A server, as the statistics page of one HAProxy shows it."""
+class Member:
+    """A member as the agent lists it; `endpoint` is where it gossips."""
 
+    name: str
+    endpoint: str
     status: str
-    weight: int
-    sessions: int
-    check: str
-    """Result of the last health check, in HAProxy's words: `L7STS 500`, `L4CON`."""
+    tags: Mapping[str, str]
 
     @property
-    def gets_traffic(self) -> bool:
-        """True if HAProxy sends new requests to the server."""
-        return self.status.startswith(("UP", "no check")) and self.weight > 0
+    def node(self) -> str:
+        """The name that people know it by."""
+        return self.tags.get("node") or self.name
+
+    @property
+    def is_alive(self) -> bool:
+        """True if it can receive a query."""
+        return self.status == "alive"
+
+    @property
+    def is_balancer(self) -> bool:
+        """True if it has the role of a balancer."""
+        return self.tags.get("role") == BALANCER
+
+    def state(self, key: str) -> str:
+        """Return the value of the tag `state` or `state.SERVICE`, as the balancers read it."""
+        return self.tags.get(key, "ready").strip().lower()
 
 
 def _indented(text: str) -> str:
@@ -83,6 +107,7 @@ def _indented(text: str) -> str:
 def variables_of(node: Node) -> dict[str, str]:
     """Return the agent's settings; agent_settings.py has their meaning."""
     return {
+        VERSION_VARIABLE: str(VERSION),
         "NODE": node.name,
         "SERF_ROLE": node.role,
         **({"SERVICE_PORT": str(node.port)} if node.port else {}),
@@ -91,59 +116,93 @@ def variables_of(node: Node) -> dict[str, str]:
     }
 
 
-def files_of(node: Node) -> tuple[File, ...]:
-    """Return the files that make a machine this node."""
-    lines = (f"{key}={value}\n" for key, value in variables_of(node).items())
-    files = (File(KEYRING, json.dumps([node.key]) + "\n", is_secret=True), File(SETTINGS, "".join(lines)))
+def files_of(node: Node, settings: str = "") -> tuple[File, ...]:
+    """Return the files that make a machine this node. What an operator has added to the present `settings` stays."""
+    ours = {VERSION_VARIABLE, "SERF_JOIN", *_IDENTITY}
+    lines = [f"{key}={value}" for key, value in variables_of(node).items()]
+    lines += (line for line in settings.splitlines() if line.partition("=")[0].strip() not in ours)
+    files = [File(KEYRING, json.dumps([node.key]) + "\n")]
+    if node.tags:
+        files.append(File(TAGS, json.dumps(dict(node.tags)) + "\n"))
+    files.append(File(SETTINGS, "".join(f"{line}\n" for line in lines)))
     # A balancer's agent has to start before its daemon is ready, and so before that target is reached.
-    return files if node.port is None else (*files, File(ORDER, STOPS_FIRST))
+    if node.port is not None:
+        files.append(File(ORDER, STOPS_FIRST))
+    return tuple(files)
 
 
-def is_described(node: Node, settings: str) -> bool:
-    """Return True if these settings are those of this node. Its seeds are not compared."""
-    lines = (line.partition("=") for line in settings.splitlines())
-    written = {name: value for name, _, value in lines if name != "SERF_JOIN"}
-    wanted = {name: value for name, value in variables_of(node).items() if name != "SERF_JOIN"}
-    return written == wanted
+def parse_settings(text: str) -> dict[str, str]:
+    """Return the variables of the agent's settings, which systemd reads as an `EnvironmentFile`.
 
-
-def served_in(page: str, name: str) -> Served | None:
-    """Return a server from HAProxy's statistics page in CSV; None if no service has it."""
-    rows = csv.DictReader(page.removeprefix("# ").splitlines())
-    found = [
-        Served(
-            status=row["status"],
-            weight=int(row["weight"] or 0),
-            sessions=int(row["scur"] or 0),
-            check=f"{row['check_status']} {row['check_code']}".strip(),
+    Raises:
+        SettingsFileError: the text is damaged, or has a newer version.
+    """
+    variables: dict[str, str] = {}
+    problems = []
+    for number, line in enumerate(text.splitlines(), 1):
+        if found := _VARIABLE.fullmatch(line):
+            variables[found[1]] = found[2].strip().strip("\"'")
+        elif line.strip() and not line.lstrip().startswith(("#", ";")):
+            problems.append(f"line {number} is not NAME=VALUE")
+    version = variables.get(VERSION_VARIABLE, "1")
+    if not re.fullmatch(r"[1-9][0-9]{0,8}", version):
+        problems.append(f"{VERSION_VARIABLE} is {version!r}")
+    elif int(version) > VERSION:
+        raise SettingsFileError(
+            f"{SETTINGS} has version {version}, and this rosterd-node reads up to {VERSION}: upgrade rosterd-node"
         )
-        for row in rows
-        if row["svname"] == name
-    ]
-    return max(found, key=lambda server: server.gets_traffic, default=None)
+    problems += (f"{name} is missing" for name in ("NODE", "SERF_ROLE") if not variables.get(name))
+    if problems:
+        raise SettingsFileError(
+            f"{SETTINGS} is damaged: {problems[0]}. Correct it, or run `rosterd-node leave --force` and join again"
+        )
+    return variables
 
 
-def seeds_of(members: Iterable[Mapping[str, object]]) -> tuple[str, ...]:
+def is_described(node: Node, variables: Mapping[str, str]) -> bool:
+    """Return True if these variables are those of this node. Seeds and tags are not compared."""
+    wanted = variables_of(node)
+    return all(variables.get(name) == wanted.get(name) for name in _IDENTITY)
+
+
+def parse_members(text: str) -> list[Member]:
+    """Parse the output of `serf members -format=json`."""
+    return [Member(one["name"], one["addr"], one["status"], one["tags"] or {}) for one in json.loads(text)["members"]]
+
+
+def seeds_of(members: Iterable[Member]) -> tuple[str, ...]:
     """Return the addresses that new nodes should join: those of balancers, which stay longest."""
-    return tuple(str(member["addr"]).rpartition(":")[0].strip("[]") for member in members if is_balancer(member))[
-        :MAX_SEEDS
-    ]
+    alive = (member for member in members if member.is_balancer and member.is_alive)
+    return tuple(member.endpoint.rpartition(":")[0].strip("[]") for member in alive)[:MAX_SEEDS]
 
 
-def is_balancer(member: Mapping[str, object]) -> bool:
-    """Return True if a member is a balancer and alive."""
-    return member["status"] == "alive" and _tag(member, "role") == BALANCER
+def balancers_of(members: Iterable[Member]) -> dict[str, Member]:
+    """Return by name the balancers that may send requests: also those whose agent has failed and not restarted."""
+    balancers = [member for member in members if member.is_balancer]
+    found: dict[str, Member] = {}
+    for member in balancers:
+        if member.is_alive:
+            found[member.name if member.node in found else member.node] = member
+    endpoints = {member.endpoint for member in found.values()}
+    for member in balancers:
+        if member.status == "failed" and member.endpoint not in endpoints:
+            found.setdefault(member.node, member)
+    return dict(sorted(found.items()))
 
 
-def namesakes(members: Iterable[Mapping[str, object]], name: str, own: str) -> tuple[str, ...]:
-    """Return the addresses of other alive nodes whose tag `node` is `name`; `own` is the Serf name of this node."""
-    return tuple(
-        str(member["addr"])
-        for member in members
-        if member["status"] == "alive" and member["name"] != own and _tag(member, "node") == name
-    )
+def leaving_tags(members: Iterable[Member], own: Member) -> dict[str, str]:
+    """Return the tags that take a node out before it leaves.
+
+    Balancers keep the last drained server of a service in the traffic, so a node without a peer there sets `maint`.
+    """
+    others = [member for member in members if member.is_alive and member.name != own.name]
+    changes = {"state": "maint" if own.state("state") == "maint" else "drain"}
+    for key, value in own.tags.items():
+        if (key == "role" or key.startswith("service.")) and all(one.tags.get(key) != value for one in others):
+            changes["state" if key == "role" else f"state.{key.removeprefix('service.')}"] = "maint"
+    return changes
 
 
-def _tag(member: Mapping[str, object], key: str) -> str:
-    tags = member.get("tags")
-    return str(tags.get(key, "")) if isinstance(tags, dict) else ""
+def namesakes(members: Iterable[Member], own: Member) -> tuple[str, ...]:
+    """Return the endpoints of other alive members with the same tag `node`."""
+    return tuple(one.endpoint for one in members if one.is_alive and one.name != own.name and one.node == own.node)

@@ -1,49 +1,118 @@
-"""`rosterd-node` on a machine whose agent is down, with a service manager that starts nothing."""
+"""`rosterd-node` with a real agent, daemon and HAProxy. tests/faults/test_node_leave.py has the slow cases."""
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
+import json
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from haproxy.node.node_command import read_own
+from haproxy.node.membership import KEYRING, SETTINGS, TAGS
+from haproxy.node.node_command import main, read_own
+from tests.support.balancer import Balancer
+from tests.support.node_machine import KEY, NodeMachine, node_machine
+from tests.support.web_server import WebServer
 
-KEYRING = '["MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="]'
+CHECK = {"path": "/check", "interval_s": 0.2}
+SERVICES = [
+    {"name": "nodes", "check": CHECK},
+    {"name": "api", "hosts": ["api"], "match": {'"service.api"': "yes"}, "check": CHECK},
+]
+LB1 = "NODE=lb1\nSERF_ROLE=balancer\n"
 
-MACHINE = """
-mount -t tmpfs tmpfs "$1"
-mkdir "$1/etc" "$1/work" "$1/lib" "$1/bin"
-mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/work" /etc
-mount --bind "$1/lib" /var/lib
-mkdir -p /etc/rosterd-node /var/lib/rosterd-node
-getent passwd _serf > /dev/null || echo '_serf:x:64000:64000::/:/bin/false' >> /etc/passwd
-getent group _serf > /dev/null || echo '_serf:x:64000:' >> /etc/group
-echo NODE=lb1 > /etc/rosterd-node/agent.env
-echo "$2" > /var/lib/rosterd-node/keyring
-for name in systemctl serf; do printf '#!/bin/sh\\nexit 1\\n' > "$1/bin/$name"; chmod +x "$1/bin/$name"; done
-PATH=$1/bin:$PATH "$3" -m haproxy.node.node_command create --name lb1 >&2 || true
-cat /etc/rosterd-node/agent.env /var/lib/rosterd-node/keyring
-"""
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Iterator[NodeMachine]:
+    with node_machine(tmp_path / "web1") as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
+    """A balancer with one other web node."""
+    with Balancer(tmp_path_factory.mktemp("lb"), {"services": SERVICES}, encrypt_key=KEY) as made:
+        made.start()
+        made.wait_served(made.add_web())
+        yield made
+
+
+def test_update_needs_no_token_loses_no_tag_and_fails_no_request(balancer: Balancer, machine: NodeMachine) -> None:
+    web = machine.web
+    with balancer.traffic(rate=20):
+        assert "web1 gets requests" in machine.join(balancer, "--tag", "zone=eu, url=/?a=b")
+        tags = machine.run("tag", "weight=90", "note=$a 'b'=c", "--delete", "zone")
+        assert tags == f"node=web1\nnote=$a 'b'=c\nport={web.port}\nrole=backend\nurl=/?a=b\nweight=90\n"
+        assert "512" in machine.run("tag", "big=" + "x" * 450, code=1)
+
+        machine.run("drain", "--wait")
+        web.kill()
+        machine.systemctl("stop")
+        machine.systemctl("start")
+        updated = WebServer.start(web.address, web.port)
+        try:
+            updated.break_checks()
+            balancer.until(lambda: "state=drain" in machine.start("tag").communicate()[0], "the new agent")
+            assert "503" in machine.run("ready", "--timeout", "4s", code=1)
+            assert json.loads(machine.run("status", "--json", code=1))["tags"]["state"] == "drain"
+            updated.mend_checks()
+            machine.run("ready")
+            assert web.address in balancer.answering()
+            assert machine.run("tag") == tags
+            assert "in service" in machine.run("status")
+            assert "may be stopped" in machine.run("leave")
+        finally:
+            updated.kill()
+    assert not list(machine.path(KEYRING.parent).iterdir())
+
+
+def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachine) -> None:
+    machine.join(balancer)
+    api = WebServer.start(machine.web.address)
+    try:
+        before = machine.run("tag")
+        assert '"service.shop" = "yes"' in machine.run("service", "shop", f"--port={api.port}", "--timeout=0", code=1)
+        assert "shop" in machine.run("drain", "--service=shop", "--wait", code=1)
+        assert machine.run("tag") == before
+        machine.run("service", "api", "--port", f":{api.port}")
+        name = json.loads(machine.run("status", "--json"))["name"]
+        ports = [balancer.running_server(name, service).endpoint.port for service in ("nodes", "api")]
+        assert (ports, balancer.answering(host="api")) == ([machine.web.port, api.port], {api.address})
+        machine.run("leave")  # as the last server of api
+    finally:
+        api.kill()
+
+
+def test_join_that_waits_in_vain_names_the_check_and_is_undone(balancer: Balancer, machine: NodeMachine) -> None:
+    machine.web.break_checks()
+    assert "GET /check returned 503" in machine.join(balancer, "--timeout=4", code=1)
+    assert not machine.path(SETTINGS).exists()
 
 
 @pytest.mark.parametrize(
-    ("keyring", "problem"), [(KEYRING, "the agent does not start"), ("[", "/var/lib/rosterd-node/keyring is damaged")]
+    ("settings", "keyring", "problem"),
+    [
+        (LB1, f'["{KEY}"]', "the agent does not start"),
+        (LB1, "[", f"{KEYRING} is damaged"),
+        (LB1[:12], f'["{KEY}"]', f"{SETTINGS} is damaged"),
+        (f"NODE_FILES_VERSION=2\n{LB1}", f'["{KEY}"]', "upgrade rosterd-node"),
+    ],
+    ids=["agent", "keyring", "settings", "version"],
 )
-def test_member_whose_agent_is_down_keeps_its_gossip_key(keyring: str, problem: str, tmp_path: Path) -> None:
-    """The first balancer may have the only copy, and no other member could join it with another key."""
-    if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
-        pytest.skip("needs root and a mount namespace")
-    done = subprocess.run(
-        ["unshare", "--mount", "sh", "-euc", MACHINE, "sh", str(tmp_path), keyring, sys.executable],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert problem in done.stderr
-    assert done.stdout == f"NODE=lb1\n{keyring}\n"
+def test_failed_set_up_keeps_all_files(machine: NodeMachine, settings: str, keyring: str, problem: str) -> None:
+    """The first balancer may have the only copy of the gossip key."""
+    files = {SETTINGS: settings, KEYRING: keyring, TAGS: '{"zone": "eu"}'}
+    for path, text in files.items():
+        machine.path(path).write_text(text, encoding="utf-8")
+    (machine.directory / "broken").touch()
+    assert problem in machine.run("create", "--name=lb1", f"--address={machine.web.address}", "--tag=a=b", code=1)
+    assert {path: machine.path(path).read_text(encoding="utf-8") for path in files} == files
+
+
+@pytest.mark.parametrize("line", ["token --hours inf", "drain --wait=-1", "service api --port 70000", "service a/b"])
+def test_invalid_value_is_a_usage_error(line: str) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main(line.split())
 
 
 def test_link_in_place_of_a_file_is_not_followed(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The files that a join writes, and how a node finds out if it is served."""
+"""The files that a join writes, and what a node reads from its agent's members."""
 
 from dataclasses import replace
 
@@ -9,30 +9,27 @@ from haproxy.node.membership import (
     KEYRING,
     ORDER,
     SETTINGS,
+    Member,
     Node,
-    Served,
+    SettingsFileError,
+    balancers_of,
     files_of,
     is_described,
+    leaving_tags,
     namesakes,
+    parse_settings,
     seeds_of,
-    served_in,
     variables_of,
 )
 
 WEB = Node("web1", "backend", 3000, "10.0.0.2", ("10.0.0.1",), "a2V5")
 BALANCER = replace(WEB, name="lb1", role="balancer", port=None, address=None, seeds=())
-PAGE = """# pxname,svname,scur,status,weight,check_status,check_code,
-traffic,FRONTEND,3,OPEN,,,,
-nodes,web1-aa,2,UP,100,L7OK,200,
-nodes,web2-bb,0,DOWN,100,L4CON,,
-nodes,web3-cc,1,UP,0,L7OK,200,
-slow,web1-aa,0,DOWN,1,L7STS,500,
-nodes,BACKEND,2,UP,100,,,
-"""
+UNVERSIONED = "NODE=web1\nSERF_ROLE=backend\nSERVICE_PORT=3000\nNODE_ADDRESS=10.0.0.2\nSERF_JOIN=10.0.0.1\n"
+"""The settings of WEB, as the releases before the version line wrote them."""
 
 
-def member(name: str, status: str = "alive", **tags: str) -> dict[str, object]:
-    return {"name": name, "addr": f"10.0.0.{len(name)}:7946", "status": status, "tags": tags}
+def member(name: str, status: str = "alive", **tags: str) -> Member:
+    return Member(name, f"10.0.0.{len(name)}:7946", status, tags)
 
 
 def test_agent_can_read_the_settings_that_a_join_writes() -> None:
@@ -54,28 +51,44 @@ def test_only_a_web_node_waits_for_the_end_of_the_boot() -> None:
     assert ORDER not in {file.path for file in files_of(BALANCER)}
 
 
-def test_files_describe_the_same_node_with_other_seeds() -> None:
-    settings = next(file.text for file in files_of(WEB) if file.path == SETTINGS)
-    assert is_described(replace(WEB, seeds=("10.0.0.9",)), settings)
-    assert not is_described(replace(WEB, port=3001), settings)
+@pytest.mark.parametrize(
+    "text", [UNVERSIONED, files_of(WEB)[1].text, UNVERSIONED.replace("=backend\n", ' = "backend"\r\n\n# mine\nA=b\n')]
+)
+def test_files_describe_the_same_node_with_other_seeds(text: str) -> None:
+    assert is_described(replace(WEB, seeds=("10.0.0.9",)), parse_settings(text))
+    assert not is_described(replace(WEB, port=3001), parse_settings(text))
+
+
+def test_join_keeps_the_lines_that_an_operator_has_added() -> None:
+    added = '# mine\nSERF_TAGS="zone=eu"\n'
+    assert files_of(WEB, UNVERSIONED + added)[1].text == f"NODE_FILES_VERSION=1\n{UNVERSIONED}{added}"
 
 
 @pytest.mark.parametrize(
-    ("name", "server", "gets_traffic"),
+    ("text", "problem"),
     [
-        ("web1-aa", Served("UP", 100, 2, "L7OK 200"), True),
-        ("web2-bb", Served("DOWN", 100, 0, "L4CON"), False),
-        ("web3-cc", Served("UP", 0, 1, "L7OK 200"), False),
+        ("NODE_FILES_VERSION=2\n[node]\n", "version 2.*upgrade"),
+        (f"NODE_FILES_VERSION=x\n{UNVERSIONED}", "damaged"),
+        ("", "NODE is missing"),
+        (UNVERSIONED + "\0\0\0", "line 6"),
+        (UNVERSIONED[:14], "line 2"),
     ],
 )
-def test_statistics_page_shows_if_a_node_is_served(name: str, server: Served, *, gets_traffic: bool) -> None:
-    """A server has weight 0 until its first check has passed."""
-    assert served_in(PAGE, name) == server
-    assert server.gets_traffic is gets_traffic
+def test_newer_or_damaged_settings_are_an_error(text: str, problem: str) -> None:
+    with pytest.raises(SettingsFileError, match=problem):
+        parse_settings(text)
 
 
-def test_node_that_is_not_on_the_statistics_page_is_not_served() -> None:
-    assert served_in(PAGE, "web9") is None
+def test_failed_balancer_counts_until_it_has_restarted() -> None:
+    states = {"a": ("failed", "lb1"), "bb": ("alive", "lb1"), "ccc": ("failed", "lb2"), "dddd": ("left", "lb3")}
+    members = [member(name, status, role="balancer", node=node) for name, (status, node) in states.items()]
+    assert {node: one.name for node, one in balancers_of(members).items()} == {"lb1": "bb", "lb2": "ccc"}
+
+
+def test_leaving_node_sets_maint_only_where_it_has_no_peer() -> None:
+    own = member("a", role="backend", **{"service.api": "yes"})
+    assert leaving_tags([own, member("bb", role="backend")], own) == {"state": "drain", "state.api": "maint"}
+    assert leaving_tags([own, member("bb", "left", role="backend")], own)["state"] == "maint"
 
 
 def test_seeds_are_alive_balancers() -> None:
@@ -85,4 +98,4 @@ def test_seeds_are_alive_balancers() -> None:
 
 def test_namesakes_are_other_alive_nodes_with_the_same_name() -> None:
     members = [member("w-1", node="w"), member("w-22", "left", node="w"), member("w-333", node="w")]
-    assert namesakes(members, "w", own="w-1") == ("10.0.0.5:7946",)
+    assert namesakes(members, members[0]) == ("10.0.0.5:7946",)

@@ -1,0 +1,104 @@
+"""This machine's Serf agent, through the program `serf`: members, tags, and the balancers' verdicts on this node."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from haproxy.node.membership import BALANCER, RPC_KEY, STATE, Member, balancers_of, parse_members
+from haproxy.node.tags import require_room
+from haproxy.node.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+SERF_WITHIN_S = 15.0
+RESPONSE_WITHIN_S = (1, 2)
+"""`serf query` always takes its whole timeout. So the first one is short, and a second follows if one is missing."""
+
+
+class AgentError(Exception):
+    """The agent does not answer, or refuses."""
+
+
+@dataclass(frozen=True, slots=True)
+class LocalAgent:
+    """The agent with these settings."""
+
+    settings: Mapping[str, str]
+
+    def members(self) -> list[Member]:
+        """Return the members that the agent knows."""
+        return parse_members(self._serf("members", "-format=json"))
+
+    def own(self, members: Collection[Member] = ()) -> Member:
+        """Return the agent's own member, whose name is new at each start."""
+        members = members or self.members()
+        try:
+            name = json.loads((STATE / "serf.json").read_text(encoding="utf-8"))["node_name"]
+            return next(member for member in members if member.name == name)
+        except (OSError, ValueError, KeyError, TypeError, StopIteration):
+            raise AgentError("the agent has not started yet: `journalctl -u rosterd-agent` says why") from None
+
+    def change_tags(self, changes: Mapping[str, str | None]) -> None:
+        """Set tags, and delete those whose value is None. The agent keeps them over a restart.
+
+        Raises:
+            TagError: they do not fit. Serf would save them before it refuses.
+        """
+        present = self.own().tags
+        wanted = {key: value for key, value in {**present, **changes}.items() if value is not None}
+        if wanted == present:
+            return
+        if any(value is not None for value in changes.values()):
+            require_room(wanted)
+        options = (f"-delete={key}" if value is None else f"-set={key}={value}" for key, value in changes.items())
+        try:
+            self._serf("tags", *options)
+        except AgentError:
+            if self.own().tags != wanted:  # Serf also reports an error if only the broadcast is late
+                raise
+
+    def verdicts(self, service: str | None = None) -> dict[str, Verdict]:
+        """Ask each balancer about this node, in one service or in all."""
+        members = self.members()
+        payload = "/".join(filter(None, (self.own(members).name, service)))
+        balancers = balancers_of(members)
+        responses: dict[str, str] = {}
+        for seconds in RESPONSE_WITHIN_S:
+            if any(member.is_alive and member.name not in responses for member in balancers.values()):
+                options = ("-format=json", "-no-ack", f"-tag=role={BALANCER}", f"-timeout={seconds}s")
+                responses |= json.loads(self._serf("query", *options, QUERY, payload))["Responses"]
+        return {
+            printable(name): verdict_in(responses[one.name])
+            if one.name in responses
+            else SILENT
+            if one.is_alive
+            else LOST
+            for name, one in balancers.items()
+        }
+
+    def _serf(self, *arguments: str) -> str:
+        environ = {**os.environ, "SERF_RPC_AUTH": RPC_KEY.read_text(encoding="utf-8").strip()}
+        if address := self.settings.get("SERF_RPC_ADDRESS"):
+            environ["SERF_RPC_ADDR"] = address
+        try:
+            done = subprocess.run(  # noqa: S603
+                ["serf", *arguments],  # noqa: S607  the program of Debian's package, by PATH
+                env=environ,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                encoding="utf-8",
+                errors="replace",
+                timeout=SERF_WITHIN_S,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            raise AgentError("the agent hangs: run `systemctl restart rosterd-agent`") from None
+        if done.returncode:
+            reason = printable((done.stdout + done.stderr).strip())
+            raise AgentError(f"the agent does not answer, or refuses ({reason}): see `systemctl status rosterd-agent`")
+        return done.stdout
