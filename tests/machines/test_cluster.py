@@ -63,6 +63,15 @@ def test_no_request_fails_when_a_node_leaves_and_joins(served: Served) -> None:
         served.until_all_answer()
 
 
+def test_no_request_fails_when_a_node_is_drained_and_made_ready(served: Served) -> None:
+    web = served.webs[0]
+    with traffic(served.cluster, served.balancer):
+        web.succeed("rosterd-node tag zone=eu && rosterd-node drain --wait")
+        assert answers(served.balancer) == {"web2"}
+        assert "zone=eu" in web.succeed("rosterd-node ready && rosterd-node status")
+        served.until_all_answer()
+
+
 def test_no_request_fails_in_an_upgrade(served: Served, tmp_path: Path) -> None:
     """The upgrade replaces the daemon's process, and not those of HAProxy and the agent."""
     balancer = served.balancer

@@ -81,7 +81,7 @@ def test_node_gets_less_traffic(served: Served) -> None:
     with stopwatch("less traffic"):
         served.webs[0].succeed(shown("give-a-server-less-traffic"))
         until(lambda: " 10" in served.balancer.succeed("rosterd explain web1"), "new weight")
-    served.webs[0].succeed("SERF_RPC_AUTH=$(cat /etc/rosterd-node/rpc_key) serf tags -delete weight")
+    served.webs[0].succeed("rosterd-node tag --delete weight")
 
 
 def test_service_is_added(served: Served, settings: Path) -> None:
