@@ -76,8 +76,8 @@ def test_balancer_whose_agent_was_killed_is_named(balancer: Balancer, machine: N
 def test_join_waits_for_slow_start(balancer: Balancer, machine: NodeMachine) -> None:
     balancer.wait_served(balancer.add_web())
     machine.run("leave")
-    worker = balancer.known_worker
+    mark = balancer.daemon.mark()
     balancer.write_settings({"services": [{"name": "nodes", "slow_start_s": 15}]})
-    balancer.wait_other_worker(worker)
+    balancer.daemon.wait_event("config.candidate_loaded", mark)
     output = machine.join(balancer, "--timeout=8")
     assert ("slow start" in output, "web1 gets requests" in output) == (True, True), output

@@ -76,7 +76,7 @@ def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachin
         assert machine.run("tag") == before
         machine.run("service", "api", "--port", f":{api.port}")
         name = json.loads(machine.run("status", "--json"))["name"]
-        ports = [balancer.running_server(name, service).endpoint.port for service in ("nodes", "api")]
+        ports = [balancer.running_server(name, service).port for service in ("nodes", "api")]
         assert (ports, balancer.answering(host="api")) == ([machine.web.port, api.port], {api.address})
         machine.run("leave")  # as the last server of api
     finally:
