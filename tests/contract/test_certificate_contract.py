@@ -64,13 +64,14 @@ def haproxy(tmp_path: Path) -> Iterator[Running]:
         yield found
 
 
-def test_certificate_is_added_replaced_and_removed(haproxy: Running) -> None:
-    before = haproxy.loaded()
+@pytest.mark.parametrize("file", ["site.pem", "site.crt", "www.example.key"])
+def test_certificate_is_added_replaced_and_removed(haproxy: Running, file: str) -> None:
+    before, path = haproxy.loaded(), path_of(file)
     assert list(before) == [DEFAULT_CERTIFICATE]
     for change, certificate in (CopyChange.ADD, FIRST), (CopyChange.REPLACE, SECOND):
-        haproxy.change(PATH, change, certificate)
-        assert haproxy.loaded() == {**before, PATH: Loaded(certificate.serial, (certificate.fingerprint, 2))}
-    haproxy.change(PATH, CopyChange.REMOVE)
+        haproxy.change(path, change, certificate)
+        assert haproxy.loaded() == {**before, path: Loaded(certificate.serial, (certificate.fingerprint, 2))}
+    haproxy.change(path, CopyChange.REMOVE)
     assert haproxy.loaded() == before
     haproxy.change(DEFAULT_CERTIFICATE, CopyChange.REPLACE, FIRST)
     assert haproxy.loaded() == {DEFAULT_CERTIFICATE: Loaded(FIRST.serial, (FIRST.fingerprint, 2))}

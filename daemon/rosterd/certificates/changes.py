@@ -67,11 +67,16 @@ class Wanted:
 
 
 def path_of(file: str) -> str:
-    """Return the path of the copy of a file."""
-    return f"{CERTIFICATES}/{file}"
+    """Return the path of the copy of a file. HAProxy gives other endings a meaning: it cannot `set` a `*.crt`."""
+    return f"{CERTIFICATES}/{file}{'' if file.endswith('.pem') else '~pem'}"
 
 
-MARKER = path_of("~")
+def file_of(path: str) -> str:
+    """Return the name of the file of a copy."""
+    return path.rpartition("/")[2].removesuffix("~pem")
+
+
+MARKER = f"{CERTIFICATES}/~"
 """The beginning of the path of each marker. No file of the operator can have such a name."""
 
 

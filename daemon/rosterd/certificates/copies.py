@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from rosterd.certificates.certificate import BadCertificate, Certificate
-from rosterd.certificates.changes import MARKER, Copies, CopyChange, marker_of, path_of
+from rosterd.certificates.changes import MARKER, Copies, CopyChange, marker_of
 from rosterd.certificates.folder import certificate_in, stand_in
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.system.regular_file import read_regular
@@ -26,9 +26,7 @@ def read_copies(directory: Path) -> Copies:
     found: dict[str, Certificate] = {}
     paths = [directory / DEFAULT_CERTIFICATE]
     if (directory / CERTIFICATES).is_dir():
-        paths += sorted(
-            each for each in (directory / CERTIFICATES).iterdir() if not path_of(each.name).startswith(MARKER)
-        )
+        paths += sorted(each for each in (directory / CERTIFICATES).iterdir() if not _path(each).startswith(MARKER))
     for path in paths:
         try:
             found[str(path.relative_to(directory))] = certificate_in(read_regular(path))
@@ -49,7 +47,7 @@ def write_copies(directory: Path, wanted: Copies, changes: Mapping[str, CopyChan
         changes = {**changes, DEFAULT_CERTIFICATE: CopyChange.ADD}
     markers = {marker_of(path, each): each for path, each in wanted.items() if each.is_large}
     for file in (directory / CERTIFICATES).iterdir():
-        if path_of(file.name) not in wanted and path_of(file.name) not in markers:
+        if _path(file) not in wanted and _path(file) not in markers:
             file.unlink()
     new = {path: wanted[path] for path, change in changes.items() if change is not CopyChange.REMOVE}
     new |= {path: each for path, each in markers.items() if not _has_content(directory / path, each.pem)}
@@ -59,6 +57,10 @@ def write_copies(directory: Path, wanted: Copies, changes: Mapping[str, CopyChan
         complete = write_beside(directory / "copy", certificate.pem, _FILE_RIGHTS)
         put_in_place(complete, directory / path)
     return wanted
+
+
+def _path(copy: Path) -> str:
+    return f"{CERTIFICATES}/{copy.name}"
 
 
 def _has_content(path: Path, content: bytes) -> bool:

@@ -23,8 +23,6 @@ NOTHING_FOUND = "it has no certificate yet (NAME.pem, NAME.crt, or a folder of c
 _CERTBOT_CHAIN, _CERTBOT_KEY = "fullchain.pem", "privkey.pem"
 _CERTBOT_FILES = frozenset({_CERTBOT_CHAIN, _CERTBOT_KEY, "cert.pem", "chain.pem"})
 _LEGO_ISSUER = ".issuer.crt"
-_NOT_LOADED = (".key", ".issuer", ".ocsp", ".sctl")
-"""HAProxy would not load a copy with such a name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +100,7 @@ def stand_in() -> Certificate:
 
 
 def _read(name: str, source: Source) -> FileResult:
-    if not FILE_NAME.fullmatch(name) or name.endswith(_NOT_LOADED):
+    if not FILE_NAME.fullmatch(name):
         return BadCertificate("its name cannot be a word of HAProxy's: use letters, digits and . _ - + @ *")
     try:
         content = _content(source.file, name)

@@ -26,6 +26,7 @@ from rosterd.certificates.changes import (
     Wanted,
     changes_of_copies,
     changes_of_haproxy,
+    file_of,
     hidden_changes,
     path_of,
     wanted,
@@ -267,7 +268,7 @@ class CertificateKeeper:
         self._accepted = taken | {path: self._accepted[path] for path in stuck & self._accepted.keys()}
         self._hidden = self._hidden.intersection(stuck)
         done = self._changes.keys() - stuck - {DEFAULT_CERTIFICATE}
-        files = {Path(path).name: self._changes[path] for path in sorted(done)}
+        files = {file_of(path): self._changes[path] for path in sorted(done)}
         self._changes = {path: change for path, change in self._changes.items() if path in stuck}
         self.files = tuple(self._served())
         if files:
@@ -291,7 +292,7 @@ class CertificateKeeper:
     def _request_reload(self, refusals: Mapping[str, CertificateRefused]) -> None:
         for path, error in refusals.items():
             if not self._reload_reason and self._copies.get(path) not in self._reloaded_for:
-                file = Path(path).name
+                file = file_of(path)
                 log.warning("site_certificate.needs_reload", file=file, error=str(error))
                 self._reload_reason = f"certificate {file}: HAProxy does not change it while it runs: {error}"
                 self._reloaded_for = frozenset(map(self._copies.get, refusals))

@@ -51,7 +51,8 @@ def read_certificate(content: bytes, key_file: bytes = b"", issuer_file: bytes =
         blocks = _blocks(content)
         certificates = _certificates_in(blocks)
         if not certificates:
-            raise BadCertificate("it has no certificate in PEM format: convert DER or PKCS#12 with openssl")
+            hint = "convert DER or PKCS#12 with openssl" if content.strip() else "it is empty"
+            raise BadCertificate(f"it has no certificate in PEM format: {hint}")
         if len(certificates) == 1:
             certificates += (each for each in _certificates_in(_blocks(issuer_file)) if each != certificates[0])
         return _checked(certificates, _key_in(blocks + _blocks(key_file)))

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from rosterd.api.certificates import SOON_S, day_of
 from rosterd.certificates.admission import Admission
-from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers
+from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers, file_of
 from rosterd.certificates.copies import read_copies
 from rosterd.certificates.folder import NOTHING_FOUND
 from rosterd.certificates.runtime import loaded_certificates
@@ -48,7 +48,7 @@ async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mappin
         copies = read_copies(loaded.proxy.tls_dir)
     copies = (await Admission().survey(loaded.tls, copies)).copies
     changes = changes_of_haproxy(copies, running, ())
-    return {path.rpartition("/")[2]: change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
+    return {file_of(path): change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
 
 
 def _hosts(loaded: Settings) -> Iterator[str]:
