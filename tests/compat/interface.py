@@ -1,0 +1,174 @@
+"""The public interface of a source tree, as one line for each item.
+
+    python tests/compat/interface.py TREE > tests/compat/interfaces/COMMIT.txt
+
+records a release. It reads the tree's reference pages, which the tree's own tests compare with its code, and imports
+the tree's packages for the rest. It imports nothing of the present tests, so that it runs with any release.
+"""
+
+import contextlib
+import dataclasses
+import importlib
+import inspect
+import io
+import json
+import re
+import sys
+from pathlib import Path
+
+from typer.main import get_command
+
+
+def items(tree):
+    """Return the items of a tree whose packages are the ones on `sys.path`, without those of templates."""
+    readers = settings, commands, node_commands, exit_codes, routes, metrics, events, alerts, queries, library
+    return {item for reader in readers for item in reader(tree)}
+
+
+def rows(page):
+    """Yield the cells of each table row that begins with code or a number, and the heading above it."""
+    heading = ""
+    for line in page.read_text(encoding="utf-8").splitlines():
+        if line.startswith("#"):
+            heading = line.strip("#`[] ")
+        elif re.match(r"\| [`0-9]", line):
+            yield heading, [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
+
+
+def spans(cell):
+    return re.findall("`([^`]+)`", cell)
+
+
+def settings(tree):
+    for section, cells in rows(tree / "docs" / "settings.md"):
+        key = f"{section}.{spans(cells[0])[0]}"
+        yield f"setting {key}"
+        yield from (f"setting {key} {word}" for word in spans(cells[1]) if word.startswith('"'))
+        yield from (f"variable {name}" for name in spans(cells[-1]) if name.startswith("ROSTERD_"))
+
+
+def commands(_tree):
+    def below(path, command):
+        yield f"command {path}"
+        for parameter in command.params:
+            yield from (f"command {path} {flag}" for flag in parameter.opts if flag.startswith("-"))
+        for name, each in getattr(command, "commands", {}).items():
+            yield from below(f"{path} {name}", each)
+
+    return below("rosterd", get_command(importlib.import_module("rosterd.cli").app))
+
+
+def node_commands(tree):
+    def usage(*words):
+        printed = io.StringIO()
+        with contextlib.redirect_stdout(printed), contextlib.suppress(SystemExit):
+            importlib.import_module("haproxy.node.node_command").main([*words, "--help"])
+        return printed.getvalue()
+
+    if (tree / "haproxy" / "node" / "node_command.py").exists():
+        for name in re.findall(r"^ {4}([a-z]+)\b", usage(), re.MULTILINE):
+            yield f"command rosterd-node {name}"
+            flags = re.findall(r"--[a-z-]+", usage(name).partition("\n\n")[0])
+            yield from (f"command rosterd-node {name} {flag}" for flag in flags)
+
+
+def exit_codes(tree):
+    for _, cells in rows(tree / "docs" / "exit-codes.md"):
+        if cells[0].isdigit():
+            yield f"exit-code {cells[0]}"
+            yield from (f"exit-code {cells[0]} {kind}" for kind in spans(cells[1]))
+
+
+def routes(tree):
+    document = json.loads((tree / "daemon" / "rosterd" / "admin" / "openapi.json").read_text(encoding="utf-8"))
+
+    def fields(route, path, schema):
+        if "$ref" in schema:
+            schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+        for option in schema.get("anyOf", ()):
+            yield from fields(route, path, option)
+        if "items" in schema:
+            yield from fields(route, f"{path}[]", schema["items"])
+        for name, each in schema.get("properties", {}).items():
+            yield from fields(route, f"{path}.{name}", each)
+        if path and schema.get("type") not in {None, "null", "array", "object"}:
+            yield f"field {route} {path} {schema['type']}"
+            yield from (f"field {route} {path} {json.dumps(word)}" for word in schema.get("enum", ()))
+
+    for route, methods in document["paths"].items():
+        yield f"route {route}"
+        yield from (f"route {route} {each['name']}" for each in methods["get"].get("parameters", ()))
+        if content := methods["get"]["responses"]["200"]["content"].get("application/json"):
+            yield from fields(route, "", content["schema"])
+
+
+def metrics(tree):
+    for _, (name, kind, labels, _) in rows(tree / "docs" / "metrics.md"):
+        yield f"metric {name.strip('`')} {kind}"
+        for label, values in re.findall(r"`(\w+)`: ((?:`\w+`(?:, )?)*)", labels):
+            yield f"metric {name.strip('`')} {label}="
+            yield from (f"metric {name.strip('`')} {label}={value}" for value in spans(values))
+
+
+def events(tree):
+    for _, (name, _, fields, *_) in rows(tree / "docs" / "log-events.md"):
+        yield f"event {name.strip('`')}"
+        yield from (f"event {name.strip('`')} {field}" for field in spans(fields))
+
+
+def alerts(tree):
+    for file in (tree / "docs" / "monitoring").glob("rules*.yml"):
+        yield from (f"alert {name}" for name in re.findall(r"- alert: (\w+)", file.read_text(encoding="utf-8")))
+
+
+def queries(tree):
+    for file in (tree / "daemon" / "rosterd" / "serf").rglob("*.py"):
+        yield from (f"query {name}" for name in re.findall(r'= "(rosterd-[a-z-]+)"', file.read_text(encoding="utf-8")))
+
+
+def library(tree):
+    def below(path, value):
+        yield f"python {path}"
+        if inspect.isfunction(value):
+            names = inspect.signature(value).parameters
+            yield from (f"python {path}({name})" for name in names if name != "self")
+        elif inspect.isclass(value):
+            for name in {*vars(value), *inspect.get_annotations(value)}:
+                if not name.startswith("_"):
+                    yield from below(f"{path}.{name}", getattr(value, name, None))
+
+    if (tree / "daemon" / "serf_rpc").exists():
+        for name in (*importlib.import_module("serf_rpc").__all__, "protocol.Wire", "session.Session"):
+            module, _, attribute = f"serf_rpc.{name}".rpartition(".")
+            yield from below(f"serf_rpc.{name}", getattr(importlib.import_module(module), attribute))
+
+
+def template_variables(tree):
+    """Yield the variables of a release's templates. Those of the present tree are tested by rendering them."""
+    found, model = importlib.import_module("rosterd.settings"), importlib.import_module("rosterd.model")
+    is_first = (tree / "daemon" / "rosterd" / "render.py").exists()
+    views = importlib.import_module("rosterd.render" if is_first else "rosterd.config.template_types")
+
+    def names(kind):
+        properties = [name for name, each in vars(kind).items() if isinstance(each, property) and name == "endpoint"]
+        return [each.name for each in dataclasses.fields(kind)] + properties
+
+    variables = {
+        "": ["structure", "proxy", "services"] if is_first else names(views.Variables),
+        "proxy.": list(found.ProxySettings.model_fields),
+        "service.": names(views.ServiceView),
+        "service.check.": found.CheckSettings.model_fields,
+        "server.": [*names(model.Server), "state.value", "address.version"],
+    }
+    if not is_first:
+        variables["proxy."] += ["server_state_file", "hosts_file", "counters_file"]
+        variables["tls."] = [*found.TlsSettings.model_fields, "folder", "default_file"]
+        variables["route."] = names(views.Route)
+        variables["balancer."] = ["name", "address"]
+    return {f"template {prefix}{name}" for prefix, each in variables.items() for name in each}
+
+
+if __name__ == "__main__":
+    release = Path(sys.argv[1])
+    sys.path[:0] = [str(release / "daemon"), str(release)]
+    sys.stdout.writelines(f"{item}\n" for item in sorted(items(release) | template_variables(release)))

@@ -1,0 +1,170 @@
+"""The releases, installed from the git history, and balancers that run them with their own shipped files."""
+
+import importlib.metadata
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from rosterd import compat
+from tests.support.balancer import ADMIN_PORT, STATS_PORT, Balancer, Daemon, WebNode
+from tests.support.haproxy_process import BINARY
+from tests.support.loopback import RPC_PORT, free_address
+from tests.support.serf_agent import SerfAgent
+from tests.support.web_server import WebServer
+
+TREE = Path(__file__).resolve().parents[2]
+INTERFACES = Path(__file__).with_name("interfaces")
+FIRST, SECOND = "0660f2d", "ed62265e"
+COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
+"""To add a release, record its interface."""
+
+RUNTIME_PORT = 9999
+WITHIN_S = 300
+
+
+def recorded(commit):
+    return set((INTERFACES / f"{commit}.txt").read_text(encoding="utf-8").splitlines())
+
+
+def output_of(*command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False, **options)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@dataclass(frozen=True)
+class Release:
+    """A source tree and its command; without `program` it is the present one."""
+
+    tree: Path
+    program: tuple[str, ...] = ()
+    site: Path | None = None
+
+    @property
+    def handler(self):
+        """The program that sets the state of a web node."""
+        (found,) = (*self.tree.glob("haproxy/node/state_handler.py"), *self.tree.glob("compose/node/state_handler.py"))
+        return found
+
+    def python(self, *arguments):
+        """Run Python with the release's packages, and return its output."""
+        path = os.pathsep.join(str(each) for each in (self.tree / "daemon", self.tree, self.site) if each)
+        return output_of(sys.executable, *arguments, cwd=self.tree, env=os.environ | {"PYTHONPATH": path})
+
+
+PRESENT = Release(TREE)
+
+
+def install(commit, directory):
+    """Install a release with its locked dependencies; those that this environment has in that version are shared."""
+    tree, site, program = directory / "tree", directory / "site", directory / "bin" / "rosterd"
+    for each in (tree, site, program.parent, directory / "share"):
+        each.mkdir(parents=True)
+    output_of("git", "-C", TREE, "archive", "--output", directory / "tree.tar", commit)
+    output_of("tar", "-xf", directory / "tree.tar", "-C", tree, "--exclude=tests")
+    (directory / "share" / "rosterd").symlink_to(tree / "haproxy")
+    lock = (tree / "requirements" / "balancer.lock").read_text(encoding="utf-8")
+    present = {(re.sub("[-_.]+", "-", each.name.lower()), each.version) for each in importlib.metadata.distributions()}
+    pins = re.finditer(r"^([a-z0-9-]+)\S*==(\S+)(?:.*\\\n)*.*\n", lock, re.MULTILINE)
+    if missing := "".join(pin[0] for pin in pins if pin.groups() not in present):
+        (directory / "missing.lock").write_text(missing, encoding="utf-8")
+        output_of(
+            *(sys.executable, "-m", "pip", "install", "--require-hashes", "--only-binary", ":all:", "--no-deps"),
+            *("--target", site, "-r", directory / "missing.lock"),
+        )
+    path = [str(tree / "daemon"), str(site)]
+    program.write_text(
+        f"#!{sys.executable}\nimport sys\nsys.path[:0] = {path}\nfrom rosterd.__main__ import main\nmain()\n"
+    )
+    program.chmod(0o755)
+    return Release(tree, (str(program),), site)
+
+
+class AnyDaemon(Daemon):
+    def status(self):
+        """Return the status with the current names, which the waits of `Balancer` read."""
+        status = super().status()
+        compat.add_current_fields("Status", status)
+        return status
+
+
+class ShippedBalancer(Balancer):
+    """A balancer with a release's settings and template, byte for byte; variables move it into the test's directory."""
+
+    def __init__(self, directory, release):
+        super().__init__(directory)
+        self.nodes = []
+        shipped = release.tree / "haproxy"
+        self.daemon = AnyDaemon(directory, self.daemon.admin, program=release.program)
+        shutil.copyfile(shipped / "rosterd.toml", self.daemon.settings_file)
+        shutil.copyfile(shipped / "haproxy.cfg.j2", self.template)
+        has_old_keys = "errors_503_file" in self.daemon.settings_file.read_text(encoding="utf-8")
+        places = {
+            "SERF__RPC_ADDRESS": f"{self.address}:{RPC_PORT}",
+            "ADMIN__LISTEN": f"{self.address}:{ADMIN_PORT}",
+            "PROXY__BINARY": BINARY,
+            "PROXY__CONFIG_FILE": self.haproxy.config,
+            "PROXY__TEMPLATE_FILE": self.template,
+            "PROXY__STATE_DIR": directory,
+            "PROXY__MASTER_SOCKET": self.haproxy.master_socket,
+            "PROXY__RUNTIME_SOCKET": self.haproxy.runtime_socket,
+            "PROXY__HTTP_BIND": f"{self.address}:{self.haproxy.port}",
+            "PROXY__STATS_BIND": f"{self.address}:{STATS_PORT}",
+            "PROXY__RUNTIME_BIND": f"{self.address}:{RUNTIME_PORT}",
+            "PROXY__SYSLOG_SOCKET": "",
+            f"PROXY__{'ERRORS' if has_old_keys else 'ERROR'}_503_FILE": shipped / "errors" / "503.http",
+            "POLICY__NETWORKS": json.dumps([self.network]),
+            "POLICY__GUARD_HEALTH_SCORE": 8,  # a machine that is busy with tests is not cut off
+        }
+        self.daemon.environ = {f"ROSTERD_{key}": str(value) for key, value in places.items()}
+
+    def switch_to(self, release):
+        """Restart the daemon as this release; return the log's mark of that moment."""
+        assert self.daemon.end() == 0
+        mark = self.daemon.mark()
+        self.daemon.program = release.program
+        self.daemon.start()
+        self.wait_ready()
+        self.wait_converged()
+        return mark
+
+    def command(self, release, *arguments, stdin=""):
+        """Run a command of a release, whichever one the daemon is."""
+        other = Daemon(self.directory, self.daemon.admin, environ=self.daemon.environ, program=release.program)
+        return other.command(*arguments, stdin=stdin)
+
+    def succeed(self, release, *arguments, stdin=""):
+        done = self.command(release, *arguments, stdin=stdin)
+        assert done.returncode == 0, (arguments, done.stdout, done.stderr)
+        return done.stdout
+
+    def accepts(self, port):
+        with socket.socket() as connection:
+            return connection.connect_ex((self.address, port)) == 0
+
+    def add_node(self, release):
+        """Start a web node with the handler of a release."""
+        server = WebServer.start(free_address())
+        handler = f"{sys.executable} {release.handler} --rpc-addr={server.address}:{RPC_PORT}"
+        agent = SerfAgent(
+            server.address,
+            Path(tempfile.mkdtemp(prefix="web-", dir=self.directory)),
+            tags={"role": "backend", "port": str(server.port)},
+            join=(self.agent.gossip,),
+            settings={"event_handlers": [f"query:rosterd-state={handler}"]},
+        )
+        self.nodes.append(WebNode(agent, server))
+        agent.start()
+        return self.nodes[-1]
+
+    def close(self):
+        super().close()
+        for node in self.nodes:
+            node.close()

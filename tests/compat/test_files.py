@@ -1,0 +1,136 @@
+"""Files that the releases shipped or wrote, and files of versions to come."""
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from haproxy.node import join_token
+from rosterd.config.good_template import FORMAT_FILE, GoodTemplate
+from rosterd.config.template import Part, Template
+from tests.compat import interface
+from tests.compat.releases import FIRST, PRESENT, SECOND, TREE, ShippedBalancer, recorded
+from tests.support import forked_rosterd
+from tests.support.certificate import Certificate
+
+MEMBERS = [
+    {"name": f"web{number}", "address": f"192.0.2.{number}", "status": "alive", "tags": {"role": "backend", **tags}}
+    for number, tags in enumerate([{}, {"port": "81"}, {"weight": "7"}, {"state": "drain"}, {"state": "maint"}], 1)
+]
+
+
+def test_recorded_interface_is_that_of_the_release(commit, release):
+    assert set(release.python(interface.__file__, release.tree).splitlines()) == recorded(commit)
+
+
+def test_examples_of_a_release_pass_the_check(tmp_path, release):
+    (tmp_path / "tls").mkdir()
+    (tmp_path / "tls" / "site.pem").write_text(Certificate.make(tmp_path, "site.example", "127.0.0.1").bundle)
+    examples = sorted(release.tree.glob("examples/*/rosterd.toml"))
+    assert len(examples) > 5
+    with ShippedBalancer(tmp_path, release) as balancer:
+        environ = os.environ | {key: value for key, value in balancer.daemon.environ.items() if "_BIND" not in key}
+        for example in examples:
+            own = example.with_name("haproxy.cfg.j2")
+            shutil.copyfile(own if own.exists() else release.tree / "haproxy" / own.name, balancer.template)
+            text = example.read_text(encoding="utf-8").replace("/etc/rosterd", str(tmp_path))
+            balancer.daemon.settings_file.write_text(text, encoding="utf-8")
+            done = forked_rosterd.run(("check", "--settings", str(balancer.daemon.settings_file)), environ, "", 90)
+            assert done.returncode == 0, (example.parent.name, done.stderr)
+
+
+def test_tags_give_the_same_servers(tmp_path, release):
+    with ShippedBalancer(tmp_path, release) as balancer:
+        balancer.daemon.environ["ROSTERD_POLICY__NETWORKS"] = '["192.0.2.0/24"]'
+        members = json.dumps({"members": MEMBERS})
+        old, new = (balancer.succeed(each, "render", "--members", "-", stdin=members) for each in (release, PRESENT))
+    assert len(servers := re.findall("^ +server .*", old, re.MULTILINE)) == len(MEMBERS)
+    assert re.findall("^ +server .*", new, re.MULTILINE) == servers
+
+
+def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path, release):
+    """The template file is broken, so each start can only succeed with the copy that the version before it kept."""
+    with ShippedBalancer(tmp_path, release) as balancer:
+        balancer.start()
+        kept = tmp_path / "last-good.cfg.j2"
+        for following in (PRESENT, release):
+            edited = f"{(release.tree / 'haproxy' / 'haproxy.cfg.j2').read_text()}# before {following.tree}\n"
+            balancer.edit_template(edited)
+            balancer.until(lambda text=edited: kept.exists() and kept.read_text() == text, "the copy")
+            balancer.edit_template("{% if")
+            balancer.switch_to(following)
+            assert f"# before {following.tree}" in balancer.haproxy.config.read_text()
+
+
+def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, installed):
+    template = Template("t", "{% include 'a' %}", (Part("a", "global\n", "a"),))
+    start = (
+        "import asyncio, pathlib; from rosterd.config.good_template import GoodTemplate; "
+        f"from rosterd.config.template import Part, Template; good = GoodTemplate(pathlib.Path('{tmp_path}'))"
+    )
+    installed(SECOND).python("-c", f"{start}; asyncio.run(good.keep({template!r}))")
+    assert GoodTemplate(tmp_path).read() == template
+    (tmp_path / "last-good.cfg.j2").unlink()
+    asyncio.run(GoodTemplate(tmp_path).keep(template))
+    assert installed(SECOND).python("-c", f"{start}; print(good.read() == {template!r})") == "True\n"
+
+
+def test_join_tokens_are_read_in_both_directions(installed):
+    fields = ("192.0.2.1", "[2001:db8::1]:7946"), "A" * 43 + "=", 2_000_000_000
+    start = f"from haproxy.node.join_token import *; token = Token{fields!r}"
+    old = installed(SECOND).python("-c", f"{start}; print(encode(token))")
+    assert join_token.decode(old, 0) == join_token.Token(*fields)
+    new = join_token.encode(join_token.Token(*fields))
+    assert installed(SECOND).python("-c", f"{start}; print(decode({new!r}, 0) == token)") == "True\n"
+
+
+@pytest.mark.parametrize(("content", "cause"), [("2\n", "has format version 2"), ("two", "'two'")])
+def test_newer_or_damaged_state_directory_is_refused_and_untouched(tmp_path, content, cause):
+    def files():
+        return {file: file.read_bytes() for file in tmp_path.iterdir()}
+
+    with ShippedBalancer(tmp_path, PRESENT) as balancer:
+        (tmp_path / FORMAT_FILE).write_text(content)
+        balancer.haproxy.config.write_text("of a later version\n")
+        before = files()
+        for command in ("check", "run"):
+            done = balancer.command(PRESENT, command)
+            assert (done.returncode, cause in done.stderr) == (9, True), done.stderr
+        assert files() == before
+
+
+@pytest.mark.parametrize(("edit", "is_restarted"), [("", True), ("no_such_key = 1\n", False)])
+def test_package_restarts_the_daemon_only_with_a_valid_configuration(tmp_path, installed, edit, is_restarted):
+    """The script and the check are real; systemd and the change of user are replaced."""
+    with ShippedBalancer(tmp_path, installed(FIRST)) as balancer:
+        with balancer.daemon.settings_file.open("a") as file:
+            file.write(edit)
+        variables = " ".join(f"{key}='{value}'" for key, value in balancer.daemon.environ.items())
+        rosterd = f'{variables} {sys.executable} -m rosterd --settings {balancer.daemon.settings_file} "$@"'
+    programs = {
+        "py3compile": ":",
+        "systemctl": f'[ "$1" = is-active ] && echo active || echo "$@" > {tmp_path}/restarted',
+        "setpriv": 'while [ "$1" != --init-groups ]; do shift; done; shift; "$@"',
+        "rosterd": rosterd,
+    }
+    (tmp_path / "bin").mkdir()
+    for name, text in programs.items():
+        (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+    script = (TREE / "debian" / "rosterd.postinst").read_text()
+    script = script.replace("/run/systemd/system", str(tmp_path)).replace("PATH=", f"PATH={tmp_path}/bin:")
+    done = subprocess.run(
+        ["sh", "-c", script, "postinst", "configure", "0.1.0"],
+        env=os.environ | {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"},
+        capture_output=True,
+        text=True,
+        check=True,
+        timeout=90,
+    )
+    assert (tmp_path / "restarted").exists() == is_restarted, done.stderr
+    assert ("no_such_key" in done.stderr) != is_restarted

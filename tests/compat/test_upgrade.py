@@ -1,0 +1,129 @@
+"""Each release runs with its own shipped files, is upgraded under load, and is rolled back."""
+
+import json
+import subprocess
+import urllib.request
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from rosterd import __version__
+from tests.compat.releases import FIRST, PRESENT, RUNTIME_PORT, ShippedBalancer
+from tests.support.balancer import ADMIN_PORT, PROGRAM
+
+TOO_OLD = 7
+
+
+def paths(value, path=""):
+    """Return the paths of all fields of a JSON value."""
+    if isinstance(value, list):
+        return {found for each in value for found in paths(each, path)}
+    if isinstance(value, dict):
+        return {path} | {found for name, each in value.items() for found in paths(each, f"{path}.{name}")}
+    return {path}
+
+
+def served(balancer):
+    """Return the fields and the series that the daemon serves."""
+    fields = {found for route in ("/v1/status", "/v1/members") for found in paths(balancer.daemon.get(route), route)}
+    with urllib.request.urlopen(f"http://{balancer.address}:{ADMIN_PORT}/metrics", timeout=30) as response:
+        samples = [
+            each for family in text_string_to_metric_families(response.read().decode()) for each in family.samples
+        ]
+    return fields | {
+        f"{each.name} {sorted(each.labels.items() - {('version', each.labels.get('version'))})}"
+        for each in samples
+        if "le" not in each.labels and each.name != "rosterd_loop_lag_seconds"
+    }
+
+
+def check_new_commands(balancer, commit, node):
+    """The commands that an upgrade needs work with the old daemon; the others may name the version that they need."""
+    assert balancer.command(PRESENT, "plan").stdout.startswith(("nothing", "reload"))
+    assert node.name in balancer.succeed(PRESENT, "render")
+    assert node.name in balancer.succeed(PRESENT, "members")
+    assert "daemon 0.1.0" in balancer.succeed(PRESENT, "version", "--running")
+    balancer.succeed(PRESENT, "events")
+    for arguments in [("status",), ("top", "-n", "1"), ("explain", node.name), ("balancers",)]:
+        done = balancer.command(PRESENT, *arguments)
+        is_refused = done.returncode == TOO_OLD and f"needs version {__version__}" in done.stderr
+        assert (done.returncode == 0 or is_refused) and "Traceback" not in done.stderr, (arguments, done.stderr)  # noqa: PT018
+    failed = balancer.command(PRESENT, "members", "--state", "failed")
+    assert (failed.returncode, node.name in failed.stdout) == (TOO_OLD if commit == FIRST else 0, False)
+
+
+def check_old_commands(balancer, commit, release, node):
+    later = [] if commit == FIRST else [("explain", node.name), ("balancers",), ("status", "--unhealthy")]
+    for arguments in [("members",), ("events",), ("status",), ("top", "-n", "1"), ("render",), *later]:
+        balancer.succeed(release, *arguments)
+    assert balancer.command(release, "plan").stdout.startswith(("nothing", "reload"))
+
+
+def check_old_names(balancer, commit, mark):
+    """The first release's files have old names: each gives one warning, and events have their old names."""
+    is_old = commit == FIRST
+    ready = "state.completed" if is_old else "daemon.ready"
+    assert balancer.daemon.only_event(ready, mark)
+    names = {event["event"] for event in balancer.daemon.get("/v1/events")["events"]}
+    assert names & {"state.completed", "daemon.ready"} == {ready}
+    acts = balancer.succeed(PRESENT, "events", "--acts", "--json").splitlines()
+    assert [json.loads(line)["event"] for line in acts] == ["server.taken_out" if is_old else "server.manual_state_set"]
+    keys = ["proxy.errors_503_file", "proxy.errors_503_file", "proxy.retry", "proxy.check_spread_s"]
+    expected = sorted([*keys, "ROSTERD_PROXY__ERRORS_503_FILE"]) if is_old else []
+    balancer.until(lambda: len(balancer.daemon.events("config.name_deprecated", mark)) >= len(expected), "warnings")
+    assert sorted(each["old"] for each in balancer.daemon.events("config.name_deprecated", mark)) == expected
+    done = balancer.command(PRESENT, "guard", "release")
+    assert (done.returncode, "guard override" in done.stderr, "not engaged" in done.stderr) == (1, True, True)
+
+
+def check_recording(balancer, writer, reader):
+    recording = balancer.succeed(writer, "record", "-")
+    command = [*(reader.program or PROGRAM), "replay", "--json", "-"]
+    done = subprocess.run(command, input=recording, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode in {0, 1}, done.stderr  # another version may decide otherwise
+    assert json.loads(done.stdout)["decisions"] == recording.count("\n") - 1 > 2
+
+
+def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path, commit, release):
+    with ShippedBalancer(tmp_path, release) as balancer:
+        balancer.start()
+        nodes = [balancer.add_web() for _ in range(3)]
+        balancer.wait_served(*nodes)
+        manual = nodes.pop()
+        balancer.haproxy.ask(f"set server nodes/{manual.name} state maint")
+        balancer.until(lambda: balancer.daemon.server(manual.name)["state"] == "maint", "the manual state")
+        balancer.wait_converged()
+        offered, master = served(balancer), balancer.haproxy.pid
+
+        def check_serving():
+            nodes.append(balancer.add_web())
+            balancer.wait_served(*nodes)
+            assert balancer.running_server(manual.name).state.value == "maint"
+            assert not balancer.daemon.status()["blueprint"]["error"]
+            balancer.until(lambda: balancer.accepts(RUNTIME_PORT), "the runtime port")
+
+        with balancer.traffic(rate=50) as load:
+            balancer.succeed(PRESENT, "check")
+            check_new_commands(balancer, commit, nodes[0])
+            if commit != FIRST:
+                check_recording(balancer, release, PRESENT)
+
+            mark = balancer.switch_to(PRESENT)
+            assert balancer.daemon.status()["version"] == __version__
+            assert balancer.daemon.status()["reloads"] <= 1
+            check_serving()
+            assert sorted(offered - served(balancer)) == []
+            check_old_names(balancer, commit, mark)
+            check_old_commands(balancer, commit, release, nodes[0])
+            if commit != FIRST:
+                check_recording(balancer, PRESENT, release)
+
+            balancer.switch_to(release)
+            assert balancer.daemon.status()["version"] == "0.1.0"
+            check_serving()
+            if commit != FIRST:
+                check_recording(balancer, release, release)
+        print(f"{commit}: {len(load.samples)} requests, none failed")  # noqa: T201
+        assert balancer.haproxy.pid == master
+        assert [line for line in balancer.daemon.log.splitlines() if '"level": "error"' in line] == []
+        for file in (balancer.daemon.settings_file, balancer.template):
+            assert file.read_bytes() == (release.tree / "haproxy" / file.name).read_bytes()

@@ -1,0 +1,63 @@
+"""Nothing disappears from the recorded interface of a release. Additions are fine; `make compat` runs the releases."""
+
+import json
+import os
+
+import pytest
+
+from rosterd import compat
+from rosterd.settings.variables import variable_of
+from tests.compat import interface
+from tests.compat.releases import COMMITS, TREE, recorded
+from tests.support import forked_rosterd
+from tests.support.clean_environment import clean_environment
+
+CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
+"""The second release has a histogram of this name; docs/upgrade.md has the remedy."""
+
+
+def under_old_names(items):
+    """Yield the items that the reference pages list only under their current names."""
+    variables = {variable_of(old): variable_of(new) for old, new in compat.SETTINGS.items()}
+    for kind, table in {"setting": compat.SETTINGS, "variable": variables, "event": compat.EVENTS}.items():
+        for old, new in table.items():
+            current = f"{kind} {new}"
+            yield from (item.replace(new, old, 1) for item in items if f"{item} ".startswith(f"{current} "))
+    for event, fields in compat.FIELDS.items():
+        yield from (f"event {event} {old}" for old, new in fields.items() if f"event {event} {new}" in items)
+
+
+@pytest.fixture(scope="module")
+def present():
+    items = interface.items(TREE)
+    return items | set(under_old_names(items))
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_no_item_of_a_release_is_lost(present, commit):
+    items = {item for item in recorded(commit) if not item.startswith("template ")}
+    assert len(items) > 500
+    assert sorted(items - present - CONTRADICTED) == []
+
+
+def test_templates_have_the_variables_of_all_releases(tmp_path):
+    names = {item.split()[1] for commit in COMMITS for item in recorded(commit) if item.startswith("template ")}
+    assert len(names) > 80
+    probes = "".join(f"# {name} {{{{ {name} is defined }}}}\n" for name in sorted(names | {"proxy.no_such_key"}))
+    loops = "{% for service in services %}{% for server in service.servers %}{% for route in routes %}\n"
+    shipped = (TREE / "haproxy" / "haproxy.cfg.j2").read_text(encoding="utf-8")
+    (tmp_path / "t.j2").write_text(shipped + loops + probes + "{% endfor %}" * 3, encoding="utf-8")
+    (tmp_path / "s.toml").write_text(
+        f'[proxy]\ntemplate_file = "{tmp_path}/t.j2"\nstate_dir = "{tmp_path}"\n[tls]\ncertificates = "{tmp_path}"\n'
+        '[[services]]\nname = "nodes"\nhosts = ["a.example"]\n'
+    )
+    member = {"name": "web", "address": "192.0.2.1", "status": "alive", "tags": {"role": "backend"}}
+    arguments = "render", "--members", "-", "--settings", str(tmp_path / "s.toml")
+    with clean_environment():
+        done = forked_rosterd.run(arguments, os.environ, json.dumps({"members": [member]}), 90)
+    assert done.returncode == 0, done.stderr
+    lines = set(done.stdout.splitlines())
+    assert "# proxy.no_such_key False" in lines
+    assert sorted(name for name in names if f"# {name} True" not in lines) == []
+    warned = [line for line in done.stderr.splitlines() if "proxy.errors_503_file" in line]
+    assert ["proxy.error_503_file" in line for line in warned] == [True]
