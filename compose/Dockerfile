@@ -3,7 +3,7 @@
 #   docker build -f compose/Dockerfile --target balancer -t rosterd-balancer .
 #
 # Targets: `keys` (makes the keys that all share), `logs` (the collector), `balancer`, `node` (for web apps of your own),
-# `webapp`. The order below is by how rarely a layer changes: a change of code copies some files and compiles them.
+# `webapp`, `registrar`. Layers that change rarely come first: a change of code copies some files and compiles them.
 # Debian's release and requirements/*.lock pin what is in it.
 # Python packages come from compose/wheels/ when there are any, and from the package index when there are none.
 #
@@ -20,7 +20,7 @@ RUN printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin
  && apt-get update -qq \
  && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qq >/dev/null \
  && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends \
-        python3 rsyslog rsyslog-relp serf supervisor >/dev/null \
+        ca-certificates python3 rsyslog rsyslog-relp serf supervisor >/dev/null \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /var/cache/debconf/* /var/cache/ldconfig/* \
         /usr/share/doc/* /usr/share/man/* \
  && useradd --system --uid 900 --user-group --no-create-home --shell /usr/sbin/nologin rosterd \
@@ -38,7 +38,6 @@ ENV NODE_HOME=/opt/rosterd \
     SERF_RPC_AUTH_FILE=/run/node/rpc_auth \
     SERF_ENCRYPT_KEY_FILE=/var/lib/cluster/encrypt_key \
     SERF_JOIN=cluster \
-    LOGS_HOST=logs \
     PYTHONPATH=/opt/rosterd/daemon:/opt/rosterd \
     PYTHONUNBUFFERED=1 \
     PATH=/opt/venv/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
@@ -84,11 +83,11 @@ LABEL org.opencontainers.image.title="rosterd logs" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION"
 
-# --- tools for the build of both others, which do not contain them ----------------------------------------------------
+# --- tools for the build of the others, which do not contain them ----------------------------------------------------
 FROM base AS builder
 USER root
 RUN apt-get update -qq \
- && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends python3-venv ca-certificates >/dev/null
+ && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends python3-venv >/dev/null
 COPY compose/wheels /build/wheels/
 COPY compose/install-packages /build/
 
@@ -99,6 +98,10 @@ RUN /build/install-packages /build/balancer.lock
 FROM builder AS webapp-packages
 COPY requirements/webapp.lock /build/
 RUN /build/install-packages /build/webapp.lock
+
+FROM builder AS registrar-packages
+COPY requirements/registrar.lock /build/
+RUN /build/install-packages /build/registrar.lock
 
 # --- balancer: HAProxy, and rosterd beside it -------------------------------------------------------------------------
 FROM base AS balancer
@@ -140,6 +143,7 @@ LABEL org.opencontainers.image.title="rosterd balancer" \
 FROM base AS node
 ENV SERF_ROLE=backend \
     SERVICE_PORT=3000 \
+    APP_STOP_TIMEOUT_S=15 \
     PYTHONPATH=""
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
@@ -178,5 +182,21 @@ ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd webapp" \
       org.opencontainers.image.description="The demo web app" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION"
+
+# --- registrar: starts a Serf agent for each labelled container; the agents run from this image too -------------------
+FROM base AS registrar
+COPY --from=registrar-packages /opt/venv /opt/venv/
+COPY haproxy/__init__.py haproxy/
+COPY haproxy/node haproxy/node/
+COPY compose/__init__.py compose/registrar.py compose/registrar-agent compose/
+# The group of Docker's socket differs from host to host. The agents run as rosterd.
+USER root
+ENTRYPOINT ["/opt/venv/bin/python", "-m", "compose.registrar"]
+ARG VERSION=dev
+ARG REVISION=
+LABEL org.opencontainers.image.title="rosterd registrar" \
+      org.opencontainers.image.description="Makes labelled containers members of a Serf cluster" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION"

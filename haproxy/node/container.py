@@ -50,6 +50,8 @@ OWN_KEYS = ("SERF_RPC_AUTH_FILE",)
 SUPERVISORD = "/usr/bin/supervisord"
 """Debian's; NODE_SUPERVISORD names another one."""
 
+COLLECTOR = "logs"
+
 EXIT_CANNOT = 2
 KEY_WITHIN_S = 60.0
 POLL_S = 0.1
@@ -69,7 +71,8 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     for variable in (*SHARED_KEYS, *OWN_KEYS):
         if environ.get(variable):
             make_or_await_key(Path(environ[variable]), KEY_WITHIN_S)
-    own = {"NODE": node, "NODE_SPOOL": str(spool)}
+    collector = log_collector(environ)
+    own = {"NODE": node, "NODE_SPOOL": str(spool), "LOGS_HOST": collector, "LOGS_FORWARD": "on" if collector else "off"}
     if environ.get("SERF_ENCRYPT_KEY_FILE"):
         keyring = Path(environ["NODE_RUN"]) / "keyring"
         write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="ascii"))
@@ -77,6 +80,22 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     if environ.get("NODE_HOST"):
         own["NODE_ADDRESS"] = address_of(environ["NODE_HOST"])
     return {**environ, **own}
+
+
+def log_collector(environ: Mapping[str, str]) -> str:
+    """Return the host of the log collector; empty if there is none.
+
+    Without LOGS_HOST it is `logs`, if that name resolves. A node with a volume for unsent lines expects a collector,
+    which may start later.
+    """
+    if "LOGS_HOST" in environ:
+        return environ["LOGS_HOST"]
+    if not Path(environ["NODE_SPOOL"]).is_mount():
+        try:
+            address_of(COLLECTOR)
+        except OSError:
+            return ""
+    return COLLECTOR
 
 
 def address_of(host: str) -> str:

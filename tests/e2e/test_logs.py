@@ -89,10 +89,11 @@ async def test_no_line_is_lost_if_rsyslog_is_killed_during_a_burst(cluster: Cont
     await cluster.up("logs", "webapp", webapps=1)
     (web,) = await cluster.running("webapp")
     burst = "i=0; while [ $i -lt 20000 ]; do echo numbered $i; i=$((i+1)); done"
+    pid = "supervisorctl -c /opt/rosterd/haproxy/node/supervisord.conf pid rsyslog"
     # rsyslog first saves its position after half a kilobyte of a file, so these lines must have been sent before.
     await cluster.run_in(web, "sh", "-c", f"head -c 600 /dev/zero | tr '\\0' - >>{PROBE}; echo >>{PROBE}")
     await ask_until(partial(has_probe_of, cluster, web), ARRIVED_WITHIN_S, "the first line")
-    await cluster.run_in(web, "sh", "-c", f"({burst}) >>{PROBE}; kill -9 $(cat /run/node/rsyslog.pid)")
+    await cluster.run_in(web, "sh", "-c", f"pid=$({pid}); ({burst}) >>{PROBE}; kill -9 $pid")
     written = {f"numbered {number}" for number in range(20_000)}
 
     async def missing() -> list[str]:

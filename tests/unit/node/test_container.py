@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from haproxy.node.agent_settings import keys_of
-from haproxy.node.container import await_key, make_key, prepare, replace_key
+from haproxy.node.container import await_key, log_collector, make_key, prepare, replace_key
 from haproxy.node.fatal import listen
 from haproxy.node.healthy import problem_with
 
@@ -33,6 +33,7 @@ class TestPrepare:
             "NODE_LOGS": str(tmp_path / "run" / "logs"),
             "NODE_SPOOL": str(tmp_path / "spool"),
             "NODE": "web",
+            "LOGS_HOST": "",
             "SERF_RPC_AUTH_FILE": str(tmp_path / "run" / "rpc_auth"),
             "SERF_ENCRYPT_KEY_FILE": str(tmp_path / "keys" / "encrypt_key"),
             **more,
@@ -200,3 +201,10 @@ class TestHealthy:
     def test_service_that_does_not_run_is_unhealthy(self, scheme: str, why: str) -> None:
         """The message has the reason."""
         assert why in problem_with(f"{scheme}://127.0.0.1:9/")
+
+
+def test_log_collector_is_the_given_one_or_expected_with_a_spool_volume() -> None:
+    """An empty LOGS_HOST turns forwarding off. The root directory stands in for a volume."""
+    assert log_collector({"NODE_SPOOL": "/"}) == "logs"
+    assert log_collector({"NODE_SPOOL": "/", "LOGS_HOST": "central"}) == "central"
+    assert log_collector({"NODE_SPOOL": "/", "LOGS_HOST": ""}) == ""
