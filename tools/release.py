@@ -31,6 +31,7 @@ IMAGES: Final = {
     "rosterd-balancer": "balancer.lock",
     "rosterd-keys": "",
     "rosterd-logs": "",
+    "rosterd-registrar": "registrar.lock",
     "rosterd-webapp": "webapp.lock",
     NODE_IMAGE: "",
 }

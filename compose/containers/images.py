@@ -1,12 +1,14 @@
 """Makes the images of the cluster, with and without network.
 
-    python -m compose images
+    make images
+
+It needs only Python's standard library, so a machine with Docker needs no set-up.
 
 1. The base `debian:trixie-slim`: there already, or pulled, or, where no registry answers, made here from Debian's own
    packages with debootstrap (which needs root) under the same name.
 2. Wheels for the images' Python, so that a build needs no index: pip outside fetches what the lock files name, checked
-   against their hashes.
-3. `docker compose build`; and `rosterd/node`, which web apps of your own are built on.
+   against their hashes. Without them the build asks the index itself.
+3. `docker build` for each target.
 
 Each step prints what it does and why. Files that are there already are not fetched again.
 """
@@ -19,6 +21,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -31,10 +35,15 @@ if TYPE_CHECKING:
 
 BASE = "debian:trixie-slim"
 NODE_IMAGE = "rosterd/node"
+IMAGES = {name: f"rosterd-{name}" for name in ("keys", "logs", "balancer", "webapp", "registrar")} | {
+    "node": NODE_IMAGE
+}
+"""The image of each target of the Dockerfile."""
+
 SUITE = "trixie"
 PYTHON = "3.13"
 WHEELS = HOME / "compose" / "wheels"
-LOCKS = ("balancer.lock", "webapp.lock")
+LOCKS = ("balancer.lock", "webapp.lock", "registrar.lock")
 NEEDLESS = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
 """Files that a slim image does not contain."""
 
@@ -42,32 +51,32 @@ PULL_S = 120.0
 BOOTSTRAP_S = 600.0
 DOWNLOAD_S = 300.0
 BUILD_S = 1200.0
+PROGRESS_S = 5.0
 
 # debootstrap of an older release does not know the newer one by name; this script fits all of them.
 _SCRIPT = Path("/usr/share/debootstrap/scripts/sid")
 
 
 def make_images(engine: Engine, say: Callable[[str], None]) -> None:
-    """Make all images of the cluster.
+    """Make all images. Each gets the tags `latest` and ROSTERD_VERSION.
 
     Raises:
         EngineError: one cannot be made; the text has the last lines of what the program said.
     """
     _make_base(engine, say)
     _fetch_wheels(say)
-    say("building the images")
-    _run(engine.compose("--profile", "ha2", "build", "--quiet"), BUILD_S, environ=engine.environ)
-    _run(_node_build(engine), BUILD_S, environ=engine.environ)
-
-
-def _node_build(engine: Engine) -> list[str]:
-    """Return the command that builds `rosterd/node`, the only image without a service in the compose file."""
     version = engine.environ.get("ROSTERD_VERSION", "dev")
     revision = engine.environ.get("ROSTERD_REVISION", "")
-    arguments = ("--build-arg", f"VERSION={version}", "--build-arg", f"REVISION={revision}")
-    tags = ("--tag", NODE_IMAGE, "--tag", f"{NODE_IMAGE}:{version}")
-    dockerfile = str(HOME / "compose" / "Dockerfile")
-    return engine.docker("build", "--quiet", "--file", dockerfile, "--target", "node", *arguments, *tags, str(HOME))
+    build = engine.docker("build", "--file", str(HOME / "compose" / "Dockerfile"), "--force-rm")
+    build += ["--build-arg", f"VERSION={version}", "--build-arg", f"REVISION={revision}"]
+    for number, (target, image) in enumerate(IMAGES.items(), 1):
+        say(f"building {image} ({number} of {len(IMAGES)})")
+        _run(
+            [*build, "--target", target, "--tag", image, "--tag", f"{image}:{version}", str(HOME)],
+            BUILD_S,
+            say,
+            engine.environ,
+        )
 
 
 def _make_base(engine: Engine, say: Callable[[str], None]) -> None:
@@ -81,16 +90,16 @@ def _make_base(engine: Engine, say: Callable[[str], None]) -> None:
         raise EngineError(f"{BASE}: cannot be pulled, and making it needs root and the package debootstrap")
     with tempfile.TemporaryDirectory(prefix="rosterd-base-") as folder:
         root = Path(folder) / "root"
-        _run(["debootstrap", "--variant=minbase", SUITE, str(root), debian_mirror(), str(_SCRIPT)], BOOTSTRAP_S)
+        _run(["debootstrap", "--variant=minbase", SUITE, str(root), debian_mirror(), str(_SCRIPT)], BOOTSTRAP_S, say)
         if updates := apt_sources.security_archive(_web_sources(apt_sources.FILES)):
             with (root / "etc" / "apt" / "sources.list").open("a", encoding="utf-8") as sources:
                 sources.write(f"deb {updates} {SUITE}-security main\n")
         for needless in NEEDLESS:
             shutil.rmtree(root / needless, ignore_errors=True)
         archive = Path(folder) / "root.tar"
-        _run(["tar", "-C", str(root), "-cf", str(archive), "."], BOOTSTRAP_S)
+        _run(["tar", "-C", str(root), "-cf", str(archive), "."], BOOTSTRAP_S, say)
         imported = engine.docker("import", "--change", 'CMD ["bash"]', str(archive), BASE)
-        _run(imported, BOOTSTRAP_S, environ=engine.environ)
+        _run(imported, BOOTSTRAP_S, say, engine.environ)
 
 
 def debian_mirror(files: Sequence[Path] = apt_sources.FILES) -> str:
@@ -122,7 +131,11 @@ def _fetch_wheels(say: Callable[[str], None]) -> None:
         wanted = ["--requirement", str(HOME / "requirements" / lock)]
         if not _succeeds([*command, "--no-index", *wanted]):
             say(f"fetching the wheels of {lock}")
-            _run([*command, *wanted], DOWNLOAD_S)
+            try:
+                _run([*command, *wanted], DOWNLOAD_S, say)
+            except EngineError as error:
+                say(f"the build will fetch them itself: {error}")
+                return
 
 
 def _succeeds(command: Sequence[str], environ: dict[str, str] | None = None) -> bool:
@@ -132,13 +145,35 @@ def _succeeds(command: Sequence[str], environ: dict[str, str] | None = None) -> 
         return False
 
 
-def _run(command: Sequence[str], timeout: float, environ: dict[str, str] | None = None) -> None:
+def _run(
+    command: Sequence[str], timeout: float, say: Callable[[str], None], environ: dict[str, str] | None = None
+) -> None:
+    """Run a command, and show its latest line of output at intervals."""
+    with (
+        tempfile.NamedTemporaryFile() as log,
+        subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process,  # noqa: S603
+    ):
+
+        def last_lines(count: int) -> str:
+            lines = Path(log.name).read_text(encoding="utf-8", errors="replace").strip().splitlines()
+            return "\n".join([line for line in lines if not line.startswith(" --->")][-count:])
+
+        began_at = time.monotonic()
+        while process.returncode is None:
+            try:
+                process.wait(PROGRESS_S)
+            except subprocess.TimeoutExpired:
+                took = time.monotonic() - began_at
+                if took > timeout:
+                    process.kill()
+                    raise EngineError(f"{command[0]}: no end after {timeout:g} s") from None
+                say(f"  {took:3.0f} s  {last_lines(1)[:100]}")
+        if process.returncode:
+            raise EngineError(f"{' '.join(command[:4])} …: exit code {process.returncode}\n{last_lines(15)}")
+
+
+if __name__ == "__main__":
     try:
-        done = subprocess.run(  # noqa: S603  programs by name, no shell
-            command, env=environ, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, check=False
-        )
-    except subprocess.TimeoutExpired:
-        raise EngineError(f"{command[0]}: no end after {timeout:g} s") from None
-    if done.returncode:
-        last = "\n".join((done.stdout + done.stderr).strip().splitlines()[-15:])
-        raise EngineError(f"{' '.join(command[:4])} …: exit code {done.returncode}\n{last}")
+        make_images(Engine.find("rosterd"), partial(print, flush=True))
+    except EngineError as error:
+        sys.exit(f"images: {error}")

@@ -1,0 +1,1 @@
+"""Applications for the quick start, which know nothing of rosterd."""

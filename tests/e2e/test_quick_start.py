@@ -1,0 +1,145 @@
+"""The quick start as docs/compose.md describes it: labels on an image without a shell, the registrar, and deploys."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from compose.containers.engine import Engine, owned_by
+from compose.waiting import ask_until
+from tests.e2e.quick_start import COMPOSE_FILE, WITHIN_S, QuickStart, build_app, failed
+
+
+@pytest.fixture(scope="module")
+def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of them
+    return build_app("no-shell")
+
+
+@pytest.fixture
+def shop(image: str, tmp_path: Path) -> Iterator[QuickStart]:
+    made = QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command)
+    yield made
+    made.remove_all()
+
+
+async def until(condition, what: str) -> None:
+    async def holds() -> bool:
+        await asyncio.sleep(0.3)
+        return await condition()
+
+    await ask_until(holds, WITHIN_S, what)
+
+
+async def logs(shop: QuickStart, service: str) -> str:
+    done = await shop.attempt("docker", "logs", *await shop.containers(service))
+    return done.stdout + done.stderr
+
+
+async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart, image: str) -> None:
+    assert len(COMPOSE_FILE.read_text(encoding="utf-8").splitlines()) <= 25
+    await shop.up(1)
+    await shop.until_served(1, "1")
+    async with shop.traffic() as responses:
+        shop.environ["IMAGE"] = f"{image}:2"
+        await shop.up(1)
+        await shop.until_served(1, "2")
+        await shop.up(3)
+        await shop.until_served(3, "2")
+        first, second, third = await shop.containers("app")
+        await shop.run("docker", "stop", first)
+
+        # What changes while no registrar runs is found at its next start, and other agents are left alone.
+        (registrar,) = await shop.containers("registrar")
+        (kept,) = (agent for agent in shop.agents() if third in agent)
+        started_at = await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept)
+        await shop.run("docker", "kill", registrar)
+        await shop.run("docker", "stop", second)
+        await shop.run("docker", "start", first, registrar)
+        await shop.until_served(2, "2")
+        assert await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept) == started_at
+    assert failed(responses) == []
+
+    async def only_running_containers_are_members() -> bool:
+        members = await shop.compose("exec", "-T", "balancer", "rosterd", "members")
+        return re.findall(r"^(\S+app\S+) +\S+ +(?:alive|failed) ", members, re.MULTILINE) == [first, third]
+
+    await until(only_running_containers_are_members, "the stopped containers to have left")
+    output = await logs(shop, "balancer")
+    assert "Encrypted: true" in output
+    assert '"GET / HTTP/1.1"' in output
+    assert not re.findall(r".*(?:rsyslogd|CRIT|exited:).*", output)
+
+    key = (await shop.compose("exec", "-T", "balancer", "cat", "/var/lib/cluster/encrypt_key")).strip()
+    described = await shop.run("docker", "inspect", kept)
+    assert key not in described
+    assert "docker.sock" not in described
+
+    await shop.compose("down", "--volumes")
+
+    async def nothing_is_left() -> bool:
+        return not shop.agents() and not any(owned_by(shop.project))
+
+    await until(nothing_is_left, "the agents to end")
+
+
+async def test_registrar_serves_only_valid_labels_on_its_own_network(shop: QuickStart, image: str) -> None:
+    await shop.up(1)
+    await shop.until_served(1, "1")
+    run = (
+        "docker",
+        "run",
+        "--detach",
+        f"--label=com.docker.compose.project={shop.project}",
+        "--label=rosterd.role=backend",
+    )
+    await shop.run(*run, f"--name={shop.project}-elsewhere", "--label=rosterd.port=8000", f"{image}:1")
+    await shop.run(
+        *run,
+        f"--name={shop.project}-wrong",
+        f"--network={shop.project}_default",
+        "--label=rosterd.port=http",
+        f"{image}:1",
+    )
+
+    async def is_rejected() -> bool:
+        return "container.rejected" in await logs(shop, "registrar")
+
+    await until(is_rejected, "the label to be rejected")
+    lines = map(json.loads, (await logs(shop, "registrar")).splitlines())
+    (line,) = (line for line in lines if line["event"] == "container.rejected")
+    assert line["container"] == f"{shop.project}-wrong"
+    assert "rosterd.port" in line["reason"]
+    assert not [agent for agent in shop.agents() if "elsewhere" in agent or "wrong" in agent]
+
+    # A new balancer and a new registrar know no member, and the application's agent knows neither of them.
+    await shop.compose("up", "-d", "--force-recreate", "--no-deps", "balancer", "registrar")
+    await shop.until_served(1, "1")
+
+
+@pytest.mark.parametrize("is_v2", [False, True], ids=["installed", "v2"])
+async def test_rolling_deploy(shop: QuickStart, image: str, compose_v2: tuple[str, ...], *, is_v2: bool) -> None:
+    """A broken version gets no request and is removed; a good one replaces the old containers."""
+    if is_v2:
+        shop.command, shop.environ["COMPOSE"] = compose_v2, " ".join(compose_v2)
+    await shop.up(2)
+    await shop.until_served(2, "1")
+    old = await shop.containers("app")
+    async with shop.traffic() as responses:
+        shop.environ["IMAGE"] = f"{image}:broken"
+        done = await shop.attempt("./rosterd-deploy", "--wait", "4", "app")
+        assert done.returncode == 1, done.stderr
+        assert len((await shop.compose("ps", "--all", "-q", "app")).split()) == 2
+        assert await shop.containers("app") == old
+
+        shop.environ["IMAGE"] = f"{image}:2"
+        await shop.run("./rosterd-deploy", "app")
+        new = await shop.containers("app")
+        assert len(new) == 2
+        assert not set(new) & set(old)
+    assert failed(responses) == []
+    assert {response.body.split()[0] for response in responses[-20:]} == {"2"}
