@@ -109,7 +109,7 @@ def test_https_is_served(served: Served, settings: Path, tmp_path: Path) -> None
         (balancer.root / "etc/rosterd/tls/site.pem").write_text(bundle, encoding="utf-8")
         balancer.succeed("chgrp rosterd /etc/rosterd/tls/site.pem; chmod 640 /etc/rosterd/tls/site.pem")
         with settings.open("a", encoding="utf-8") as file:
-            file.write("\n" + shown("serve-https", "toml"))
+            file.write("\n" + shown("serve-https", "toml", Page(TREE / "docs" / "tls.md")))
         ask = f"curl --silent --insecure https://{balancer.address}"
         until(lambda: balancer.run(ask).output in {"web1", "web2"}, "answer by HTTPS")
 

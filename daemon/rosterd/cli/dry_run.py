@@ -23,6 +23,7 @@ import typer
 from rosterd.admin.client import asked
 from rosterd.api.member_records import MAX_FILE_BYTES, records_in, records_of
 from rosterd.api.plan import dry_run_answer
+from rosterd.certificates.admission import Admission
 from rosterd.cli.certificate_check import certificate_changes
 from rosterd.cli.dry_run_shares import with_shares
 from rosterd.cli.rendering import blueprint_of
@@ -101,7 +102,7 @@ def plan(
 async def _plan(
     settings_file: Path | None, members_file: str | None, show: Callable[[DryRun], None], renderer: Renderer
 ) -> int:
-    loaded = load_within(settings_file)
+    loaded = await Admission().at_start(load_within(settings_file))
     answers = _asked(loaded, members_file)
     blueprint = await blueprint_of(loaded, settings_file, renderer)
     blueprint.check_rules()
