@@ -27,6 +27,9 @@ MAX_SHARE: Final = 0.02
 MAX_INTERVAL_S: Final = 30.0
 """Without a sign of a change, the table is read for at most this share of the time, but at least this often."""
 
+MAX_REST_S: Final = 5.0
+"""Upper bound of the pause after a slow reply."""
+
 LIVELY_S: Final = 1.0
 """For how long after a sign of a change counters are expected to move, in seconds."""
 
@@ -39,6 +42,6 @@ class ReplyTimes:
         self._last = usual
 
     def note(self, took: float) -> float:
-        """Note what the newest reply took; returns the shorter one of the last two times."""
-        shorter, self._last = min(took, self._last), took
+        """Note what the newest reply took; returns the shorter of the last two times, `MAX_REST_S` at most."""
+        shorter, self._last = min(took, self._last, MAX_REST_S), took
         return shorter

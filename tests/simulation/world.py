@@ -205,10 +205,8 @@ class Balancer:
     @property
     def _is_at_rest(self) -> bool:
         """True if the plan is empty and no weight changes with time."""
-        shares, plan = self.loop.controller.shares, self.loop.controller.planner.planned.plan
-        has_to_look = any(ramp.since for ramp in shares.ramps.values()) or any(
-            mode.is_on for mode in shares.panic_modes.values()
-        )
+        weights, plan = self.loop.controller.weighting.weights, self.loop.controller.planner.planned.plan
+        has_to_look = any(each.ramp.since or each.panic_mode.is_on for each in weights.values())
         return plan == Nothing() and not has_to_look
 
     def _skip_looks(self, until: float) -> None:

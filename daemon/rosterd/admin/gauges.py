@@ -165,19 +165,20 @@ def _certificates(report: Report) -> Iterator[Metric]:
 
 
 def _zones(report: Report) -> Iterator[Metric]:
-    serving: Values = {(service,): zone.serving_ratio for service, zone in report.zones.items()}
+    weights = report.weights.items()
+    serving: Values = {(service,): each.zone.serving_ratio for service, each in weights if each.zone}
     text = "Part of the preferred zone's weight that serves, 0 to 1, for services with `prefer`."
     yield _gauge("zone_serving_ratio", text, serving, "service")
-    forced = [service for service, panic_mode in report.panic_modes.items() for _ in panic_mode.forced]
+    forced = [service for service, each in weights for _ in each.panic_mode.ignored]
     text = "Servers that take traffic whatever their health checks say, because too few pass."
     yield _gauge("servers_checks_ignored", text, _by_service(report, forced), "service")
-    out = [service for service, outliers in report.outliers.items() for _ in outliers.out]
+    out = [service for service, each in weights for _ in each.ejected]
     text = "Servers that get next to no traffic because too many of their responses were errors (`error_limit`)."
     yield _gauge("servers_ejected", text, _by_service(report, out), "service")
-    starting = [service for service, ramp in report.ramps.items() for _ in ramp.since]
+    starting = [service for service, each in weights for _ in each.ramp.since]
     text = "Servers that take traffic and do not have all of their weight yet (`slow_start_s`)."
     yield _gauge("servers_starting", text, _by_service(report, starting), "service")
-    spilled: Values = {(service,): zone.spilled_ratio for service, zone in report.zones.items()}
+    spilled: Values = {(service,): each.zone.spilled_ratio for service, each in weights if each.zone}
     text = "Part of the traffic, 0 to 1, that goes to other zones because too little of the preferred one serves."
     yield _gauge("zone_spilled_ratio", text, spilled, "service")
 

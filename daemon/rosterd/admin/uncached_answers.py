@@ -12,6 +12,9 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+MAX_PAUSE_S = 1.0
+"""The process may have been suspended while it made a response."""
+
 
 class UncachedAnswers:
     """Makes the answers one after the other; `clock` is monotonic seconds."""
@@ -34,4 +37,5 @@ class UncachedAnswers:
             try:
                 return await answer()
             finally:
-                self._next_at = 2 * self._clock() - began_at
+                now = self._clock()
+                self._next_at = now + min(now - began_at, MAX_PAUSE_S)

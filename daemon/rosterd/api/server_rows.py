@@ -19,6 +19,7 @@ from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.state.health import Health
+from rosterd.weights.effective import Reason
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 """The states of servers."""
@@ -51,7 +52,7 @@ class ServerRow(NamedTuple):
         return f"{self.fixed.text}, {_json_of(self.changing)}"
 
 
-_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str]
+_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str, Reason | None]
 """What the fixed part of a row was made from."""
 
 _NO_FIGURES = (None,) * 5
@@ -66,7 +67,7 @@ def server_rows(
 ) -> Iterator[ServerRow]:
     """Yield the rows of some servers of a service; `kept` has those of earlier answers, and gets the new ones."""
     service, servers, now = backend.service, backend.by_name, report.now
-    holds = report.decided.holds.get(service, {})
+    holds, weights = report.decided.holds.get(service, {}), report.weights.get(service)
     running = report.running.backends.get(service, {}) if report.running else {}
     figures = reading.traffic.servers if reading.traffic else {}
     for name in names:
@@ -76,7 +77,8 @@ def server_rows(
         health_age_s = _health_age_s(report.health.get(key), now, traffic) if seen else None
         changing = (*(traffic[:5] if traffic else _NO_FIGURES), kept_for_s, health_age_s)
         reason = report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else ""
-        sources, before = (server, seen, hold, reason), kept.get(key)
+        effective = weights.of(name) if weights else None
+        sources, before = (server, seen, hold, reason, effective.reason if effective else None), kept.get(key)
         if before is None or before[0] != sources:
             fields = {name: value for name, value in _server(sources, changing).items() if name not in CHANGING}
             before = kept[key] = sources, Fixed(fields, _json(fields).removesuffix("}"))
@@ -84,7 +86,7 @@ def server_rows(
 
 
 def _server(sources: _Sources, changing: Changing) -> schema.Server:
-    server, seen, hold, down_reason = sources
+    server, seen, hold, down_reason, weight_reason = sources
     is_up = None if seen is None or seen.is_untried else seen.up
     sessions, queue, rate, errors, check, kept_for_s, health_age_s = changing
     return {
@@ -94,6 +96,7 @@ def _server(sources: _Sources, changing: Changing) -> schema.Server:
         "port": server.port,
         "weight": server.weight,
         "running_weight": seen.weight if seen else None,
+        "weight_reason": weight_reason.value if weight_reason else "",
         "state": server.state.value,
         "up": is_up,
         "kept": hold.why if hold else "",

@@ -181,6 +181,8 @@ def _server(row: Json) -> ServerLine:
         notes.append("by its agent")
     if row.get("out_by_tracked"):
         notes.append("by the server that it tracks")
+    if reason := row.get("weight_reason"):
+        notes.append(reason.replace("_", " "))
     if mood is Mood.BAD:
         notes.append(why_down(row))
     return _line(row, ", ".join(notes))
@@ -207,7 +209,7 @@ def _line(row: Json, note: str) -> ServerLine:
         state=state,
         mood=mood,
         note=note,
-        weight=str(row["weight"]),
+        weight=str(_running_weight(row)),
         since=duration(row.get("health_age_s")),
         sessions=f"{figure(row.get('sessions'))} +{row['queue']}" if row.get("queue") else figure(row.get("sessions")),
         rate=figure(row.get("rate_per_s")),

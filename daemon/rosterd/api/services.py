@@ -10,10 +10,10 @@ from rosterd.api.overview import Overview
 from rosterd.api.schema.shares import Ejected, Zone
 from rosterd.model import Backend, RunningServer
 from rosterd.model.running import WAIT_SERVER
-from rosterd.policy.outliers import Outliers
 from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.settings import ServiceSettings
+from rosterd.weights.effective import Weights
 
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:
@@ -69,6 +69,7 @@ def _service(
     known: _Known,
 ) -> schema.Service:
     settings = known.settings.get(service)
+    weights = report.weights.get(service)
     factor = report.check_interval_factors.get(service, 1)
     return {
         "name": service,
@@ -78,9 +79,9 @@ def _service(
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
         "states": states,
-        "zone": _zone(report, service),
-        "ejected": _ejected(report, service),
-        "checks_ignored": len(report.panic_modes[service].forced) if service in report.panic_modes else 0,
+        "zone": _zone(weights),
+        "ejected": _ejected(report, weights) if weights else [],
+        "checks_ignored": len(weights.panic_mode.ignored) if weights else 0,
         "waiting": _waiting(reading, service, serving),
         "servers": [],
         "leaving": _leaving(report, reading, service, known.leaving.get(service, ())),
@@ -95,20 +96,18 @@ def _waiting(reading: Reading, service: str, serving: int | None) -> int:
     return figures.sessions if figures and not serving else 0
 
 
-def _zone(report: Report, service: str) -> Zone | None:
-    if (zone := report.zones.get(service)) is None:
+def _zone(weights: Weights | None) -> Zone | None:
+    if weights is None or (zone := weights.zone) is None:
         return None
     ratios = round(zone.serving_ratio, 3), round(zone.spilled_ratio, 3)
     priorities = [list(zones) for zones in zone.priorities]
     return {"name": zone.name, "serving_ratio": ratios[0], "spilled_ratio": ratios[1], "priorities": priorities}
 
 
-def _ejected(report: Report, service: str) -> list[Ejected]:
-    outliers = report.outliers.get(service, Outliers())
-    out = ((name, outliers.ejections[name]) for name in sorted(outliers.out))
+def _ejected(report: Report, weights: Weights) -> list[Ejected]:
     return [
         {"server": name, "error_ratio": round(each.error_ratio, 3), "for_s": max(0.0, -report.age_s(each.until))}
-        for name, each in out
+        for name, each in sorted(weights.ejected.items())
     ]
 
 

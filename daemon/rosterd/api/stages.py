@@ -15,6 +15,7 @@ from rosterd.policy import Decision
 from rosterd.policy.ports import Ports
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings
+from rosterd.weights.effective import Weights
 
 START = "start its Serf agent, or have the agent join the cluster"
 
@@ -108,9 +109,10 @@ def _of_service(report: Report, decision: Decision, service: ServiceSettings, na
     member = report.table.entries[name].subject
     yield from _port(report, service, member)
     yield _state(service.name, server, member)
-    yield from _zone(report, service, server)
-    yield from _slow_start(report, service, server)
-    yield from _errors(report, service, server)
+    if (weights := report.weights.get(service.name)) is not None:
+        yield from _zone(weights, service, server)
+        yield from _slow_start(weights, service, server)
+        yield from _errors(weights, service, server)
     yield from _in_haproxy(report, service.name, server)
 
 
@@ -170,9 +172,9 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     return _holds("state", f"ready, weight {server.weight}", service=service)
 
 
-def _zone(report: Report, service: ServiceSettings, server: Server) -> Iterator[Stage]:
+def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield how much of the traffic a server gets by its zone, if that counts."""
-    if (zone := report.zones.get(service.name)) is None:
+    if (zone := weights.zone) is None:
         return
     name = server.tags.get(service.prefer or "", "")
     own = name or "none"
@@ -187,18 +189,16 @@ def _zone(report: Report, service: ServiceSettings, server: Server) -> Iterator[
     yield _holds("zone", text, setting="services.prefer", service=service.name)
 
 
-def _slow_start(report: Report, service: ServiceSettings, server: Server) -> Iterator[Stage]:
+def _slow_start(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield which part of its weight a server has, if it is not all."""
-    if service.name in report.ramps and (part := report.ramps[service.name].parts.get(server.name)):
+    if part := weights.ramp.parts.get(server.name):
         text = f"it has {part:.0%} of its weight, and all of it after {service.slow_start_s:g} s in traffic"
         yield _holds("start", text, setting="services.slow_start_s", service=service.name)
 
 
-def _errors(report: Report, service: ServiceSettings, server: Server) -> Iterator[Stage]:
+def _errors(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield that a server is out for its errors."""
-    outliers = report.outliers.get(service.name)
-    if outliers is not None and server.name in outliers.out:
-        ejection = outliers.ejections[server.name]
+    if ejection := weights.ejected.get(server.name):
         text = f"{ejection.error_ratio:.0%} of its responses were errors: it is out for {ejection.lasts_s:g} s"
         remedy = "look into the log of its application"
         yield _fails("errors", text, remedy=remedy, setting="services.error_limit", service=service.name)
@@ -216,7 +216,7 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
         yield _fails("haproxy", f"HAProxy does not have it: {why}", service=service)
         return
     yield _holds("haproxy", f"runs it at {server.address} port {server.port}", service=service)
-    if service in report.panic_modes and server.name in report.panic_modes[service].forced:
+    if service in report.weights and server.name in report.weights[service].panic_mode.ignored:
         text = "ignored, since too few servers pass theirs"
         yield _holds("check", text, setting="services.panic_ratio", service=service)
     else:

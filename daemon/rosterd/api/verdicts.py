@@ -38,6 +38,9 @@ def _health_of_services(services: Sequence[Json]) -> Verdict | None:
     few = [service["name"] for service in services if _has_too_few(service)]
     if few:
         return Verdict(f"{few[0] if len(few) == 1 else f'{len(few)} services'}: too few servers up", Mood.BAD)
+    panic = [service["name"] for service in services if service.get("checks_ignored")]
+    if panic:
+        return Verdict(f"{panic[0] if len(panic) == 1 else f'{len(panic)} services'}: panic mode", Mood.OUT)
     return None
 
 

@@ -25,7 +25,6 @@ from rosterd.members.table import Table
 from rosterd.model import Address, Backend, Balancers, Desired, Endpoint
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.ports import Ports
-from rosterd.policy.zones import with_own_weights
 from rosterd.proxy.config_text.check_factors import with_factors
 from rosterd.proxy.config_text.contents import check_requests, frame_digest, read_contents
 from rosterd.proxy.config_text.host_map import with_hosts
@@ -94,7 +93,7 @@ class Blueprint:
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
             without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
             ports=Ports(services),
-            own_weights=with_own_weights(services),
+            own_weights=frozenset(service.name for service in services if service.has_own_weights),
             is_adjusted=any(service.is_adjusted for service in services),
             may_name_balancers=template.may_name_balancers,
         )

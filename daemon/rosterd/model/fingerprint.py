@@ -158,6 +158,8 @@ def _as_text(total: int) -> str:
 
 def _row(service: str, server: Server | RunningServer, unweighted: frozenset[str]) -> _Row:
     state, weight = server.state, server.weight
-    if state is AdminState.DRAIN and server.weight == 0:
+    if isinstance(server, RunningServer) and server.standby:
+        weight = 1
+    if state is AdminState.DRAIN and weight == 0:
         state = AdminState.READY
     return service, server.name, server.address, server.port, min(weight, 1) if service in unweighted else weight, state

@@ -87,6 +87,13 @@ class RunningServer:
     stopping: bool = False
     disabled_in_file: bool = False
     check_failure: CheckFailure = CheckFailure.NONE
+    standby: bool = False
+    """Its weight is 0 only while other servers take the traffic. The daemon sets this; HAProxy shows a drain."""
+
+    @property
+    def has_weight(self) -> bool:
+        """True unless its weight drains it."""
+        return self.weight > 0 or self.standby
 
     @property
     def is_untried(self) -> bool:
@@ -95,9 +102,9 @@ class RunningServer:
 
     @property
     def serves(self) -> bool:
-        """True if the server gets new requests."""
+        """True if the server gets new requests, or is on standby for them."""
         is_in = self.state is AdminState.READY and self.out_by_agent is AdminState.READY
-        return self.up and is_in and self.weight > 0 and self.name != WAIT_SERVER
+        return self.up and is_in and self.has_weight and self.name != WAIT_SERVER
 
 
 @dataclass(frozen=True, slots=True)

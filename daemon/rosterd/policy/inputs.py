@@ -99,8 +99,8 @@ def inherited_lines(running: Running, services: Iterable[ServiceSettings], templ
 
 
 def _weight(server: RunningServer, service: ServiceSettings) -> int:
-    """Return the weight of an inherited line; where a zone is preferred, HAProxy's own says nothing about it."""
-    return service.weight if service.prefer and server.weight else server.weight
+    """Return the weight of an inherited line; HAProxy's own says nothing about it where weights are adjusted."""
+    return service.weight if service.has_own_weights and server.weight else server.weight
 
 
 def answer_of(server: RunningServer) -> bool | None:

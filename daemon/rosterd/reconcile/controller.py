@@ -22,7 +22,7 @@ from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.probation import LOOK_EVERY_S, Probation
 from rosterd.config.rollout import Rollout
-from rosterd.errors import TemplateError
+from rosterd.errors import ProxyError, TemplateError
 from rosterd.reconcile.attempts import Attempts
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.events.decision_events import log_staleness
@@ -40,10 +40,10 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planner, WorkerState
 from rosterd.reconcile.reloader import Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.reconcile.shares import Shares
 from rosterd.reconcile.state import AgentState, HAProxyState
 from rosterd.reconcile.state.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.wakeup import Wakeup
+from rosterd.reconcile.weighting import Weighting
 from rosterd.system.sd_notify import Notifier
 
 log = structlog.get_logger(__name__)
@@ -53,6 +53,9 @@ MAX_ANSWERS_OF_A_TURN = 20
 
 WATCH_EVERY_S = 0.05
 """How often HAProxy is read when the checks of a service may be about to fail on all of its servers."""
+
+HAND_OVER_WITHIN_S = 1.5
+"""How much of the time for a graceful stop may be spent on HAProxy's weights and checks."""
 
 AFTER_BUG_S = 1.0
 """How long the loop rests after an exception that is a bug."""
@@ -78,7 +81,7 @@ class Controller:
     observer: Observer
     next_look: NextLook
     decider: Decider
-    shares: Shares
+    weighting: Weighting
     planner: Planner
     steps: LongSteps
     executor: Executor
@@ -116,10 +119,25 @@ class Controller:
                 self.version += 1
                 await self.wakeup.wait(wait_s)
             self.notifier.stopping()
+            await self._hand_over()
             await self.executor.flush_on_stop()
         finally:
             stopped.cancel()
             await self.file_sync.end()
+
+    async def _hand_over(self) -> None:
+        """Undo what HAProxy could not recover from without the daemon: checks that are off, and lowered weights."""
+        if not self.weighting.weights:
+            return
+        try:
+            async with asyncio.timeout(HAND_OVER_WITHIN_S):
+                running = await self.observer.look(HAND_OVER_WITHIN_S)
+                if running is not None and (actions := tuple(self.weighting.handover(running, self.clock()))):
+                    done, _ = await self.updater.carry_out(actions, running, self.observer.question)
+                    self.journal.servers_changed(done, (), running.pid)
+        except (ProxyError, TimeoutError) as error:
+            effect = "lowered weights and ignored checks may stay until the daemon runs again"
+            log.error("runtime.failed", error=str(error) or "HAProxy did not respond in time", effect=effect)
 
     async def _guarded_turn(self, stopped: asyncio.Task[bool]) -> float:
         """Make one turn, and return in how many seconds the next one is due.
@@ -216,7 +234,7 @@ class Controller:
         """Note which of the wanted servers are up; that is open while HAProxy does not answer."""
         running, decision = self.haproxy.running, self.decider.decision
         if running is not None and decision is not None:
-            tried = {service: panic_mode.tried for service, panic_mode in self.shares.panic_modes.items()}
+            tried = {service: each.panic_mode.tried for service, each in self.weighting.weights.items()}
             details = CheckDetails(self.rollout.last_good_or_candidate.check_requests, self.observer.check_statuses)
             changes = await self.steps.run(partial(self.health.see, running, decision.backends, now, tried, details))
             if changes and self.decider.outcome is not None:
@@ -281,7 +299,7 @@ class Controller:
             answer_s=self.observer.answer_s,
         )
         if not worker.by_reload:  # a reload gives the weights of the text
-            outcome, proven = await self._shared_out(outcome, proven, now)
+            outcome, proven = await self._weighted(outcome, proven, now)
         planned = await self.steps.run(partial(self.planner.plan, outcome, proven, worker, now))
         self.journal.planned(planned.plan)
         log_not_applied(before, planned)
@@ -289,15 +307,17 @@ class Controller:
             log_drift(planned.plan)
         return planned
 
-    async def _shared_out(self, outcome: Outcome, proven: Outcome | None, now: float) -> tuple[Outcome, Outcome | None]:
-        """Return both with the shares that servers have now; two that are the same stay so."""
-        found = await self.steps.run(partial(self.shares.applied, outcome, now))
+    async def _weighted(self, outcome: Outcome, proven: Outcome | None, now: float) -> tuple[Outcome, Outcome | None]:
+        """Apply effective weights to the candidate and to the last good state, which are usually one."""
+        weighting, is_candidate = self.weighting, proven is not None and proven is not outcome
+        found = await self.steps.run(partial(weighting.applied, outcome, now, is_candidate=is_candidate))
         if proven is not None:
-            proven = found if proven is outcome else self.shares.applied(proven, now)
-        self.shares.log_changes()
-        if now < self.shares.watch_until:
+            proven = weighting.applied(proven, now) if is_candidate else found
+        weighting.log_changes()
+        self.observer.note_parked(weighting.parked)
+        if now < weighting.watch_until:
             self.next_look.request_within(WATCH_EVERY_S, self.clock())
-        elif (quiet_s := self.shares.next_look_s(outcome, now)) is not None:
+        elif (quiet_s := weighting.next_poll_s(now)) is not None:
             self.next_look.request_in_quiet(quiet_s, self.haproxy.running, self.clock())
         return found, proven
 

@@ -39,9 +39,9 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planner
 from rosterd.reconcile.reloader import Postponed, Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.reconcile.shares import Shares
 from rosterd.reconcile.state import AgentState, HAProxyState
 from rosterd.reconcile.wakeup import Wakeup
+from rosterd.reconcile.weighting import Weighting
 from rosterd.telemetry.trace import Trace
 
 log = structlog.get_logger(__name__)
@@ -68,7 +68,7 @@ class Executor:
     observer: Observer
     next_look: NextLook
     decider: Decider
-    shares: Shares
+    weighting: Weighting
     planner: Planner
     updater: RuntimeUpdater
     steps: LongSteps
@@ -182,7 +182,7 @@ class Executor:
         self.journal.manual_states_changed(before, self.decider.by_hand)
         if done:
             self.planner.note_actions(done, desired)
-            if self.shares.are_trials(done):
+            if self.weighting.are_trials(done):
                 self.journal.checks_switched(done)
             else:
                 self.journal.servers_changed(done, waits, running.pid)

@@ -93,7 +93,7 @@ class NextLook:
 
     def request(self, now: float) -> None:
         """Request a look soon, since an effect is awaited; each call waits longer."""
-        self.due_at = min(self.due_at, now + max(self._quick_s, LOOK_SHARE * self._took_s))
+        self.due_at = min(self.due_at, now + max(self._quick_s, self._rest_s(LOOK_SHARE)))
         self._quick_s = min(SLOWEST_QUICK_LOOK_S, self._quick_s * QUICK_LOOKS_GROW)
 
     def request_for_checks(self, now: float) -> None:
@@ -107,7 +107,7 @@ class NextLook:
 
     def request_within(self, seconds: float, now: float) -> None:
         """Have all servers read within this time, or later if a look takes long."""
-        self._request_all(now + max(seconds, LOOK_SHARE * self._took_s))
+        self._request_all(now + max(seconds, self._rest_s(LOOK_SHARE)))
 
     def request_in_quiet(self, seconds: float, running: Running | None, now: float) -> None:
         """Have all servers read within this time, or later where all looks together would take too much of the time.
@@ -116,7 +116,11 @@ class NextLook:
         the more.
         """
         is_cheap = running is None or self._has_few_servers(running)
-        self._request_all(now + max(seconds, 0.0 if is_cheap else self._took_s / MAX_SHARE_OF_ALL))
+        self._request_all(now + max(seconds, 0.0 if is_cheap else self._rest_s(1 / MAX_SHARE_OF_ALL)))
+
+    def _rest_s(self, factor: float) -> float:
+        """Return a pause in proportion to the last poll, bounded because HAProxy may have stalled during it."""
+        return min(factor * self._took_s, SLOWEST_LOOK_AT_ALL_S)
 
     def _request_all(self, at: float) -> None:
         self.due_at = self._all_due_at = min(self.due_at, at)

@@ -124,6 +124,10 @@ class Observer:
         """
         self._haproxy.see_last(backends, self._membership.template_servers)
 
+    def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
+        """Note the servers of each service whose weight 0 is standby, and no drain."""
+        self._haproxy.note_parked(parked)
+
     def note_desired(self, outcome: Outcome) -> None:
         """Restore manual states on a new worker only for servers that proven settings desire; forget all others.
 

@@ -32,13 +32,11 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planner
 from rosterd.reconcile.reloader import Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.reconcile.shares import Shares
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Transitions
 from rosterd.reconcile.state.health import HealthHistory
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.reconcile.watches.lone_servers import LoneServers, OwnCheck, passes
-from rosterd.reconcile.watches.outlier_watch import OutlierWatch
-from rosterd.reconcile.watches.zone_watch import RoundTrips, ZoneWatch
+from rosterd.reconcile.weighting import OutlierWatch, RoundTrips, Weighting, ZoneWatch
 from rosterd.system.sd_notify import Notifier
 
 COUNTS_WITHIN_S = 2.0
@@ -147,7 +145,7 @@ class Loop:
         """Checks single servers while the checks of HAProxy are ignored."""
         return LoneServers(
             services=lambda: self.rollout.last_good_or_candidate.services,
-            panic_modes=lambda: self.shares.panic_modes,
+            panic_modes=lambda: {name: each.panic_mode for name, each in self.weighting.weights.items()},
             changed=partial(self.wakeup.set, "poll"),
             own_check=self.around.own_check,
         )
@@ -165,15 +163,15 @@ class Loop:
         )
 
     @cached_property
-    def shares(self) -> Shares:
+    def weighting(self) -> Weighting:
         """Gives each server its share of the traffic."""
-        return Shares(
+        return Weighting(
             agent=self.agent,
             membership=self.membership,
             haproxy=self.haproxy,
             outliers=self.outliers,
             lone_servers=self.lone_servers,
-            priorities=self.zone_watch.priorities_for,
+            zone_watch=self.zone_watch,
         )
 
     @cached_property
@@ -239,7 +237,7 @@ class Loop:
             observer=self.observer,
             next_look=self._next_look,
             decider=self.decider,
-            shares=self.shares,
+            weighting=self.weighting,
             planner=self.planner,
             updater=self.updater,
             steps=self._steps,
@@ -275,7 +273,7 @@ class Loop:
             observer=self.observer,
             next_look=self._next_look,
             decider=self.decider,
-            shares=self.shares,
+            weighting=self.weighting,
             planner=self.planner,
             steps=self._steps,
             executor=self.executor,

@@ -15,13 +15,10 @@ from rosterd.members.table import Table
 from rosterd.model import Action, Address, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation
 from rosterd.policy import NO_DECISION, Decision, View
-from rosterd.policy.outliers import Outliers
-from rosterd.policy.panic_mode import PanicMode
-from rosterd.policy.slow_start import Ramp
-from rosterd.policy.zones import Zone
 from rosterd.reconcile.planning.next_plan import Planned
 from rosterd.reconcile.state.health import CheckDetails, Health
 from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.weights.effective import Weights
 
 
 def min_serving(service: ServiceSettings) -> int:
@@ -61,14 +58,8 @@ class Report:
     table: Table
     decision: Decision | None
     view: View | None
-    zones: Mapping[str, Zone]
-    """The zone that a service prefers; without those that prefer none, or of which this balancer has no tag."""
-    panic_modes: Mapping[str, PanicMode]
-    """What the checks of a service say, where it takes traffic whatever they say when too few pass."""
-    ramps: Mapping[str, Ramp]
-    """The servers that have only a part of their weight, in services with `slow_start_s`."""
-    outliers: Mapping[str, Outliers]
-    """The servers that are out for their errors, in services with `error_limit`."""
+    weights: Mapping[str, Weights]
+    """The effective weights in each service with `prefer`, `panic_ratio`, `slow_start_s` or `error_limit`."""
     planned: Planned
     template_servers: frozenset[ServerKey]
     refused: Mapping[Action, str]

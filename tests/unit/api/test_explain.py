@@ -14,13 +14,12 @@ from rosterd.errors import SettingsError
 from rosterd.model import AdminState, MemberRecord, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import View, decide
-from rosterd.policy.outliers import Ejection, Outliers
-from rosterd.policy.slow_start import Ramp, ramp_of
-from rosterd.policy.zones import zones_of
 from rosterd.reconcile.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.weights.effective import Facts, weigh
+from rosterd.weights.ejection import Ejection
 from tests.support.members import record, table_of
-from tests.support.reports import EARLY
+from tests.support.reports import EARLY, SEEN
 
 NODES = ServiceSettings(name="nodes", max_servers=2)
 LIMITS = PolicySettings(networks=(ip_network("10.0.0.0/8"),))
@@ -244,9 +243,10 @@ def test_zone_of_a_server_is_a_stage(tags: Mapping[str, str], down: bool, text: 
     others = [record("next", "10.0.0.9", zone="eu-2")] if tags.get("zone") == "us-1" else []
     table = table_of(record("near", "10.0.0.8", zone="eu-1"), *others, record("web-1", **tags))
     decision = decide(table, (service,), EMPTY, PolicySettings(), 10.0)
-    answering = {("nodes", "near"): not down}
-    zones = zones_of((service,), decision.backends, table.entries, answering, {"zone": "eu-1"}, {})
-    found = replace(EARLY, table=table, decision=decision, services=(service,), zones=zones)
+    facts = Facts(service, decision.backends[0], table.entries, {"near": replace(SEEN, up=not down)}, zone="eu-1")
+    found = replace(
+        EARLY, table=table, decision=decision, services=(service,), weights={"nodes": weigh(facts, None, 0)}
+    )
     assert [each["text"] for each in explanation(found, "web-1")["stages"] if each["stage"] == "zone"] == [text]
 
 
@@ -255,8 +255,8 @@ def test_part_of_a_weight_is_a_stage() -> None:
     service = ServiceSettings(name="nodes", slow_start_s=20)
     found = report(WEB)
     assert found.decision is not None
-    ramp = ramp_of(found.decision.lines["nodes"], {}, 20.0, Ramp(), 100.0)
-    answer = explanation(replace(found, services=(service,), ramps={"nodes": ramp}), "web-1")
+    weights = weigh(Facts(service, found.decision.backends[0]), None, 100.0)
+    answer = explanation(replace(found, services=(service,), weights={"nodes": weights}), "web-1")
     text = "it has 10% of its weight, and all of it after 20 s in traffic"
     assert [each["text"] for each in answer["stages"] if each["stage"] == "start"] == [text]
     assert answer["gets_traffic"]
@@ -264,7 +264,9 @@ def test_part_of_a_weight_is_a_stage() -> None:
 
 def test_reason_of_an_ejected_server_has_its_share_of_errors() -> None:
     """The server still gets a very small part of the traffic."""
-    out = Outliers(ejections={"web-1": Ejection(20.0, 120.0, 1 / 3)}, out=frozenset({"web-1"}))
-    answer = explanation(replace(report(WEB), outliers={"nodes": out}), "web-1")
+    found = report(WEB)
+    weights = weigh(Facts(ServiceSettings(name="nodes"), found.decided.backends[0]), None, 100.0)
+    weights = replace(weights, ejected={"web-1": Ejection(20.0, 120.0, 1 / 3)})
+    answer = explanation(replace(found, weights={"nodes": weights}), "web-1")
     reason = "33% of its responses were errors: it is out for 20 s: look into the log of its application"
     assert (answer["gets_traffic"], answer["reason"]) == (True, reason)

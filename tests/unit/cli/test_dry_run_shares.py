@@ -43,7 +43,7 @@ def test_adjusted_server_is_no_difference(setting: str, seen: RunningServer) -> 
 
 
 def test_new_weight_in_the_settings_is_a_difference() -> None:
-    assert plan(replace(UP, weight=1), {"error_limit": 0.5}, 50) == Runtime((SetWeight("shop", "web", 50),), ())
+    assert plan(replace(UP, weight=1), {"error_limit": 0.5}, 150) == Runtime((SetWeight("shop", "web", 150),), ())
 
 
 def test_measured_order_of_zones_is_no_difference() -> None:

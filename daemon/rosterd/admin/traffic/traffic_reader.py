@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from functools import partial
 
-from rosterd.admin.http.single_flight import MAX_SHARE, SingleFlight
+from rosterd.admin.http.single_flight import MAX_KEPT_S, MAX_SHARE, SingleFlight
 from rosterd.errors import ProxyError
 from rosterd.proxy.runtime_api.stats import MAX_ASKED, SHOW_TRAFFIC, Reading, TrafficAnswer, traffic_of
 from rosterd.proxy.socket import HAProxySocket
@@ -44,7 +44,7 @@ class TrafficReader:
             return await read_traffic(self._socket, self._clock, ids)
         finally:
             now = self._clock()
-            self._some_again_at = now + (now - began_at) / MAX_SHARE
+            self._some_again_at = now + min((now - began_at) / MAX_SHARE, MAX_KEPT_S)
 
 
 async def read_traffic(

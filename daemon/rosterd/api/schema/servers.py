@@ -37,7 +37,10 @@ class Server(Traffic):
     weight: int
     """Weight from 0 to 256; 0 for a server that its tag takes out."""
     running_weight: int | None
-    """Weight in HAProxy. `prefer` and `slow_start_s` lower or raise it. Null while HAProxy does not have it."""
+    """Weight in HAProxy. It differs from `weight` with `prefer`, `slow_start_s` and `error_limit`, and may be 0 for a
+    server that is ejected or in another zone. Null while HAProxy does not have the server."""
+    weight_reason: Literal["", "ejected", "other_zone", "panic_mode", "slow_start", "spillover"]
+    """Why the server does not simply get its share by `weight`: the first of these that applies. Empty if none does."""
     state: Literal["ready", "drain", "maint"]
     """State that the member's tag or an operator has set."""
     up: bool | None

@@ -1,7 +1,6 @@
-"""The responses of each server, from HAProxy's `show stat`. No I/O.
+"""The request counters of each server, from HAProxy's `show stat`. No I/O.
 
-They count from the start of the current worker: after a reload they begin at zero, unless
-`proxy.keep_counters` is set.
+They count from the start of the current worker, unless `proxy.keep_counters` is set.
 """
 
 from __future__ import annotations
@@ -9,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from rosterd.model import ServerKey
-from rosterd.policy.outliers import Responses
 from rosterd.proxy.runtime_api.answer_text import number
 from rosterd.proxy.runtime_api.show_stat import SHOW_SERVER_STAT, stat_rows
+from rosterd.weights.ejection import Counters
 
-_STATUSES = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
+_COLUMNS = ("stot", "eresp", "cli_abrt", "hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_other", "hrsp_5xx")
 
 
-def responses_in(text: str) -> Iterator[tuple[ServerKey, Responses]]:
-    """Yield the responses of each server in an answer to `SHOW_SERVER_STAT`. Servers of TCP services have none.
+def counters_in(text: str) -> Iterator[tuple[ServerKey, Counters]]:
+    """Yield the counters of each server in a response to `SHOW_SERVER_STAT`. Servers of TCP services have no statuses.
 
     Raises `ProxyGarbled`, possibly after some servers: the caller must discard those.
     """
-    for service, server, *counts, _ in stat_rows(
-        SHOW_SERVER_STAT, text, texts=("pxname", "svname", *_STATUSES), numbers=("scur",)
+    for service, server, *cells in stat_rows(
+        SHOW_SERVER_STAT, text, texts=("pxname", "svname", *_COLUMNS), numbers=("scur",)
     ):
-        numbers = [number(SHOW_SERVER_STAT, count or "0") for count in counts]
-        yield (service, server), Responses(sum(numbers), numbers[-1])
+        sent, broken, aborted, *statuses, active = (number(SHOW_SERVER_STAT, cell or "0") for cell in cells)
+        yield (service, server), Counters(sent, sum(statuses), statuses[-1], broken, aborted, active)

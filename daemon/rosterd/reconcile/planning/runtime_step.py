@@ -58,7 +58,8 @@ NAMES_SHOWN = 3
 """How many servers a reason names."""
 
 BUSY_FACTOR = 4.0
-"""A first check may be late by this many times HAProxy's last answer before the server is added again for it."""
+MAX_BUSY_S = 5.0
+"""A first check may be late by this many times HAProxy's last response, up to the maximum, before it is restarted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,9 @@ class RuntimeStep:
                 continue
             wanted = backend.by_name
             self._add_new(backend, found, [wanted[name] for name in sorted(names) if name not in found])
-            stay = _stay(backend, found, is_awaited=backend.service in self._means.awaited)
+            returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
+            is_awaited = backend.service in self._means.awaited or any(not each.up for each in returning)
+            stay = _stay(backend, found, is_awaited=is_awaited)
             for name in sorted(stay.union(name for name in names if name in found)):
                 if name in stay:
                     self.waits.append(Wait(backend.service, name, REPLACEMENT))
@@ -247,7 +250,7 @@ class RuntimeStep:
     def _is_put_off(self, key: ServerKey) -> bool:
         """Return whether the first check was due before checks were enabled: HAProxy then waits for a whole `inter`."""
         since = self._means.unchecked.get(key)
-        late_s = self._means.check_s + BUSY_FACTOR * self._means.answer_s
+        late_s = self._means.check_s + min(BUSY_FACTOR * self._means.answer_s, MAX_BUSY_S)
         return since is not None and min(self._means.now, self._means.looked_at) >= since + late_s
 
     # --- servers to remove -----------------------------------------------------------------------------------------
@@ -294,8 +297,8 @@ class RuntimeStep:
 def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
     """Return the servers that stay for a while although they are to be removed.
 
-    They take traffic now, without them no server would, and another one is about to: after its first check, or because
-    a reload adds a server of the template's own.
+    They take traffic now, without them no server would, and another one is about to: after its first check, in panic
+    mode, or because a reload adds a server of the template's own.
     """
     if any(
         _takes_traffic(server) and server.name in found and _serves(found[server.name]) for server in backend.servers

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from rosterd.model import AdminState, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation, of_running
@@ -29,6 +30,7 @@ class HAProxyState:
         self.answered: Mapping[ServerKey, None] = {}
         """The servers whose check has ever passed, in the order in which that was seen."""
         self._servers = _SeenServers()
+        self._standby = _Standby()
         self._generation_of: Running | None = None
         self._has_seen = False
         self._newest: tuple[object, ...] = ()
@@ -52,7 +54,7 @@ class HAProxyState:
     ) -> None:
         """Take what HAProxy runs, by its own answer."""
         self.reachability.answers(now)
-        self.running = running
+        self.running = running = self._standby.marked(running)
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
         if newest == self._newest:
             return
@@ -64,7 +66,7 @@ class HAProxyState:
 
     def see_by_master(self, running: Running, template_servers: frozenset[ServerKey] = frozenset()) -> None:
         """Take the servers that HAProxy has by its master's word: no command reaches them."""
-        self._see_servers(running, template_servers)
+        self._see_servers(self._standby.marked(running), template_servers)
         self.running = None
 
     def see_last(
@@ -74,8 +76,12 @@ class HAProxyState:
         self._newest = ()
         if self.running is not None:
             servers = _SeenServers()
-            servers.take(backends)
+            servers.take(self._standby.marked(replace(self.running, backends=backends)).backends)
             self._see_manual_states(self.running.pid, servers.out_of_traffic, template_servers)
+
+    def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
+        """Note the servers of each service that are on standby with weight 0, for the next observation."""
+        self._standby.parked = parked
 
     def forget(self) -> None:
         """Note that it is not known what HAProxy runs."""
@@ -110,6 +116,34 @@ class HAProxyState:
             if (excess := len(self.answered) - MAX_ANSWERED) > 0:
                 silent = [key for key in self.answered if not self._servers.answers.get(key)]
                 self.answered = with_changes(self.answered, {}, silent[:excess])
+
+
+class _Standby:
+    """Marks the servers whose weight 0 is standby: HAProxy shows them like drained ones."""
+
+    def __init__(self) -> None:
+        self.parked: Mapping[str, Mapping[str, None]] = {}
+        self._last: dict[str, tuple[Mapping[str, None], Mapping[str, RunningServer], Mapping[str, RunningServer]]] = {}
+        """For each service that ever had such servers: the parked ones, what was observed, and the result."""
+
+    def marked(self, running: Running) -> Running:
+        """Return the observation with `standby` set; only servers that have changed are visited."""
+        last, self._last = self._last, {}
+        for service in running.backends.keys() & (self.parked.keys() | last.keys()) if last or self.parked else ():
+            parked, seen = self.parked.get(service, {}), running.backends[service]
+            was_parked, was_seen, result = last.get(service, ({}, {}, {}))
+            names = changed_keys(was_parked, parked) | changed_keys(was_seen, seen)
+            found = {name: _marked(seen[name], is_parked=name in parked) for name in names if name in seen}
+            changes = {name: server for name, server in found.items() if server != result.get(name)}
+            gone = [name for name in names if name in result and name not in seen]
+            self._last[service] = parked, seen, with_changes(result, changes, gone)
+        marked = {service: result for service, (_, _, result) in self._last.items()}
+        return replace(running, backends={**running.backends, **marked}) if marked else running
+
+
+def _marked(server: RunningServer, *, is_parked: bool) -> RunningServer:
+    standby = is_parked and server.weight == 0
+    return server if standby == server.standby else replace(server, standby=standby)
 
 
 class _SeenServers:
@@ -152,5 +186,5 @@ def _is_by_hand(server: RunningServer) -> bool:
     A server that HAProxy has just added is in maintenance with its weight until the next command, its check still off.
     """
     if server.state is AdminState.MAINT:
-        return server.weight > 0 and not (server.check_off and not server.checked)
+        return server.has_weight and not (server.check_off and not server.checked)
     return server.state is AdminState.DRAIN

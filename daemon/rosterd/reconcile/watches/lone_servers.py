@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from rosterd.model import Server, ServerKey
-from rosterd.policy.panic_mode import PanicMode, lone_server_of
 from rosterd.settings import CheckSettings, ServiceSettings
 from rosterd.system.ticks import pause
 from rosterd.system.unverified_tls import unverified_tls
+from rosterd.weights.panic_mode import PanicMode
 
 CHECK_EVERY_S: Final = 1.0
 
@@ -47,7 +47,7 @@ class LoneServers:
         """Check each of these servers once."""
         panic_modes, found = self.panic_modes(), dict[ServerKey, tuple[Server, ServiceSettings]]()
         for service in self.services():
-            if (panic_mode := panic_modes.get(service.name)) and (name := lone_server_of(panic_mode)):
+            if (panic_mode := panic_modes.get(service.name)) and (name := panic_mode.lone_server):
                 found[service.name, name] = panic_mode.checks.servers[name], service
         results = await asyncio.gather(*(self.own_check(server, service) for server, service in found.values()))
         passing = frozenset(key for key, result in zip(found, results, strict=True) if result)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from rosterd.policy.outliers import Responses
-from rosterd.proxy.runtime_api.response_counts import responses_in
+from rosterd.proxy.runtime_api.response_counts import counters_in
+from rosterd.weights.ejection import Counters
 
-HEADER = "# pxname,svname,scur,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx"
+HEADER = "# pxname,svname,scur,stot,eresp,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,cli_abrt"
 
 
 def test_server_of_a_tcp_service_has_no_responses_beside_those_with_some() -> None:
-    found = dict(responses_in(f"{HEADER}\nshop,web-1,7,1,20,300,4000,50000\ndatabase,db-1,3,,,,,\n\n"))
-    assert found == {("shop", "web-1"): Responses(54321, 50000), ("database", "db-1"): Responses(0, 0)}
+    rows = "shop,web-1,7,60000,8,1,20,300,4000,50000,0,9\ndatabase,db-1,3,5,0,,,,,,,0"
+    assert dict(counters_in(f"{HEADER}\n{rows}\n\n")) == {
+        ("shop", "web-1"): Counters(sent=60000, responses=54321, status_5xx=50000, broken=8, aborted=9, active=7),
+        ("database", "db-1"): Counters(sent=5, active=3),
+    }

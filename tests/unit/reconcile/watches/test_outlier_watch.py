@@ -6,19 +6,18 @@ import asyncio
 import time
 from pathlib import Path
 
-from structlog.testing import capture_logs
-
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.watches.outlier_watch import OutlierWatch
+from rosterd.reconcile.weighting import OutlierWatch
 from rosterd.settings import ServiceSettings
 
 SERVERS = 10_000
+COLUMNS = "pxname,svname,scur,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,stot,eresp,cli_abrt"
 
 
 async def test_event_loop_runs_while_the_responses_of_thousands_of_servers_are_read(tmp_path: Path) -> None:
     """No piece of the work takes more than a third of it, on a machine of any speed."""
     rows = "".join(f"nodes,web-{number},0,0,{number},0,0,{'0,' * 70}\n" for number in range(SERVERS))
-    answer = f"# pxname,svname,scur,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx\n{rows}\n"
+    answer = f"# {COLUMNS}\n{rows}\n"
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
@@ -40,29 +39,3 @@ async def test_event_loop_runs_while_the_responses_of_thousands_of_servers_are_r
             last = time.thread_time()
     assert len(watch.found["nodes"].window) == SERVERS
     assert max(pieces) < sum(pieces) / 3
-
-
-async def test_many_ejected_servers_are_one_event_and_so_is_their_return(tmp_path: Path) -> None:
-    now, errors, total = 0.0, 0, 0
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.read()
-        rows = "".join(f"nodes,web-{number},0,0,{total},0,0,{errors if number < 30 else 0}\n" for number in range(100))
-        writer.write(f"# pxname,svname,scur,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx\n{rows}\n".encode())
-        writer.close()
-
-    watch = OutlierWatch(
-        socket=HAProxySocket(tmp_path / "haproxy.sock", 60.0),
-        services=lambda: (ServiceSettings(name="nodes", error_limit=0.2, max_ejected_ratio=0.5),),
-        changed=lambda: None,
-        clock=lambda: now,
-    )
-    async with await asyncio.start_unix_server(serve, tmp_path / "haproxy.sock"):
-        with capture_logs() as logs:
-            for _ in range(20):
-                await watch.read()
-                now, total, errors = now + 1.0, total + 100, errors + (100 if now < 5.0 else 0)
-    assert [(line["event"], line["servers_total"], len(line["names"])) for line in logs] == [
-        ("servers.ejected", 30, 20),
-        ("servers.readmitted", 30, 20),
-    ]

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.policy.outliers import MAX_S, MIN_ERRORS, Outliers, Responses, max_out, outliers_after
+from rosterd.weights.ejection import MAX_S, MIN_ERRORS, Counters, Outliers, max_out, outliers_after
 
 
 class Service:
@@ -14,7 +16,7 @@ class Service:
 
     def __init__(self, names: str = "abc") -> None:
         self.now = 0.0
-        self.totals = dict.fromkeys(names, Responses(1000, 500))
+        self.totals = dict.fromkeys(names, Counters(1000, 1000, 500))
         self.outliers = Outliers()
 
     def runs(self, seconds: int, max_ejected_ratio: float = 0.3, **errors: int) -> str:
@@ -23,7 +25,7 @@ class Service:
             self.now += 1
             for name, each in self.totals.items():
                 if name not in self.outliers.out:
-                    self.totals[name] = Responses(each.total + 30, each.errors + errors.get(name, 0))
+                    self.totals[name] = Counters(each.sent + 30, each.sent + 30, each.status_5xx + errors.get(name, 0))
             self.outliers = outliers_after(self.outliers, self.totals, 0.2, max_ejected_ratio, self.now)
         return "".join(sorted(self.outliers.out))
 
@@ -31,7 +33,7 @@ class Service:
 def test_server_with_errors_is_ejected_and_returns_after_its_time() -> None:
     service = Service()
     assert service.runs(1, a=30) == "", "responses before the first look do not count"
-    assert service.runs(1, a=10, b=5) == "a"
+    assert service.runs(1, a=15, b=5) == "a"
     assert service.runs(9) == "a"
     assert service.runs(1) == ""
     assert service.runs(60) == ""
@@ -59,15 +61,45 @@ def test_few_errors_eject_no_server() -> None:
 def test_all_responses_of_a_new_worker_count() -> None:
     service = Service()
     service.runs(3)
-    service.totals = dict.fromkeys("abc", Responses(0, 0))
+    service.totals = dict.fromkeys("abc", Counters())
     assert service.runs(1, a=10) == "a"
 
 
 def test_counters_that_lack_a_few_responses_are_not_taken_for_new_ones() -> None:
     """Otherwise errors of an hour ago would count as those of now."""
-    before = Responses(1000, 900)
-    assert Responses(998, 898).error_ratio_since(before) == 0
-    assert Responses(20, 5).error_ratio_since(before) == 0.25
+    before = Counters(1000, 1000, 900)
+    assert Counters(998, 998, 898).since(before).errors == 0
+    assert Counters(20, 20, 5).since(before).ratio == 0.25
+
+
+@pytest.mark.parametrize(
+    ("counters", "errors"),
+    [
+        (Counters(sent=20, responses=10, broken=10), 10),
+        (Counters(sent=20, responses=10), 10),
+        (Counters(sent=20, responses=10, active=10), 0),
+        (Counters(sent=20, responses=10, aborted=10), 0),
+        (Counters(sent=20, responses=20, active=20), 0),
+    ],
+)
+def test_missing_response_is_an_error_unless_it_is_awaited_or_given_up(counters: Counters, errors: int) -> None:
+    assert counters.since(Counters()).errors == errors
+
+
+@pytest.mark.parametrize("ratio", [0.2, 0.5, 1.0])
+def test_server_that_is_like_its_peers_stays(ratio: float) -> None:
+    service, rng = Service(), random.Random(1)  # noqa: S311
+    for _ in range(120):
+        assert service.runs(1, **{name: sum(rng.random() < ratio for _ in range(30)) for name in "abc"}) == ""
+
+
+def test_server_that_is_worse_than_its_failing_peers_is_ejected() -> None:
+    assert Service().runs(3, a=30, b=8, c=8) == "a"
+
+
+def test_server_whose_peers_are_on_standby_is_judged_by_the_limit() -> None:
+    first = outliers_after(Outliers(), dict.fromkeys("ab", Counters()), 0.2, 0.3, 0.0)
+    assert outliers_after(first, {"a": Counters(30, 30, 10), "b": Counters()}, 0.2, 0.3, 1.0).out.keys() == {"a"}
 
 
 @pytest.mark.parametrize(("servers", "share", "expected"), [(1, 1.0, 0), (2, 0.1, 1), (10, 0.3, 3), (10, 1.0, 9)])

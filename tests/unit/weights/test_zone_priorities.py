@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.policy.zone_priorities import MAX_NODES, Distances, Priorities, distances_after, nodes_to_ask
+from rosterd.weights.zones import MAX_NODES, Distances, Priorities, distances_after, nodes_to_ask
 from tests.support.members import record, table_of
 
 MS = 0.001

@@ -10,14 +10,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.model import AdminState, Backend, Entry, Member, Server, Status
-from rosterd.policy.zone_priorities import Priorities
-from rosterd.policy.zones import MAX_WEIGHT, Zone, ZoneInputs, shares_of, zone_of, zones_of
+from rosterd.model import AdminState, Backend, Entry, Member, RunningServer, Server, Status
 from rosterd.settings import ServiceSettings
+from rosterd.weights.effective import Facts, Weights, weigh
+from rosterd.weights.ejection import Ejection
+from rosterd.weights.zones import Priorities, shares_of
 
 SERVICE = ServiceSettings(name="web", prefer="zone")
 NAMES = tuple(f"web-{number}" for number in range(8))
 NO_WEIGHTS: Mapping[str, int] = {}
+UP = RunningServer("web", 1, None, 80, 100, AdminState.READY, up=True, checked=True)
 WEIGHTS = st.integers(0, 2000)
 
 
@@ -35,17 +37,16 @@ def server(name: str, zone: str, weight: int = 100, state: AdminState = AdminSta
 
 def inputs(
     zones: Mapping[str, str], down: str = "", own: str = "eu-1", by_name: Mapping[str, int] = NO_WEIGHTS
-) -> ZoneInputs:
+) -> Facts:
     """Return a service with these members. `down` has the last characters of those with a failed check."""
     servers = tuple(server(name, zone, by_name.get(name, 100)) for name, zone in sorted(zones.items()))
     entries = {name: entry(name, zone, weight=by_name.get(name)) for name, zone in zones.items()}
-    answering = {("web", name): name[-1] not in down for name in zones}
-    return ZoneInputs(SERVICE, own, Backend("web", servers), entries, answering)
+    running = {name: replace(UP, name=name, up=name[-1] not in down) for name in zones}
+    return Facts(SERVICE, Backend("web", servers), entries, running, zone=own)
 
 
-def weights(zone: Zone | None) -> Mapping[str, int]:
+def weights(zone: Weights) -> Mapping[str, int]:
     """Return the weights by server."""
-    assert zone is not None
     return {each.name: each.weight for each in zone.backend.servers}
 
 
@@ -53,54 +54,55 @@ FOUR_AND_FOUR = {name: "eu-1" if number < 4 else "eu-2" for number, name in enum
 
 
 def test_own_zone_gets_nearly_all_traffic_while_enough_of_its_servers_serve() -> None:
-    assert weights(zone_of(inputs(FOUR_AND_FOUR, down="0"), None)) == {
+    assert weights(weigh(inputs(FOUR_AND_FOUR, down="0"), None, 0)) == {
         name: 200 if zone == "eu-1" else 1 for name, zone in FOUR_AND_FOUR.items()
     }
 
 
 def test_other_zones_get_what_the_own_zone_cannot_serve() -> None:
     """Two of four servers serve. They keep the load of `spill_below` (0.7), which is 0.5 of 0.7 of the traffic."""
-    found = zone_of(inputs(FOUR_AND_FOUR, down="01"), None)
-    assert found is not None
-    assert found.serving_ratio == 0.5
-    assert found.spilled_ratio == pytest.approx(2 / 7)
+    found = weigh(inputs(FOUR_AND_FOUR, down="01"), None, 0)
+    assert found.zone is not None
+    assert found.zone.serving_ratio == 0.5
+    assert found.zone.spilled_ratio == pytest.approx(2 / 7)
     assert weights(found)["web-7"] == 40
 
 
 def test_unknown_health_counts_as_passing() -> None:
     """After a reload it is unknown for a moment, and the traffic stays where it is."""
-    found = zone_of(replace(inputs(FOUR_AND_FOUR, down="0123"), answering={}), None)
-    assert found is not None
-    assert (found.name, found.serving_ratio, found.spilled_ratio) == ("eu-1", 1.0, 0.0)
+    found = weigh(replace(inputs(FOUR_AND_FOUR, down="0123"), running={}), None, 0)
+    assert found.zone is not None
+    assert (found.zone.serving_ratio, found.zone.spilled_ratio) == (1.0, 0.0)
 
 
 def test_other_zones_have_their_full_weights_when_the_own_zone_is_down() -> None:
-    found = zone_of(inputs({**FOUR_AND_FOUR, "web-7": "eu-3"}, down="0123"), None)
-    assert found is not None
-    assert found.spilled_ratio == 1.0
+    found = weigh(inputs({**FOUR_AND_FOUR, "web-7": "eu-3"}, down="0123"), None, 0)
+    assert found.zone is not None
+    assert found.zone.spilled_ratio == 1.0
     assert set(weights(found).values()) == {200}
 
 
-@pytest.mark.parametrize(("part", "expected"), [(0.0, (1, 200)), (0.1, (20, 40))])
-def test_other_zones_take_traffic_while_the_only_server_of_the_own_zone_is_ejected_or_starts(
-    part: float, expected: tuple[int, int]
-) -> None:
+def test_other_zones_take_traffic_while_the_only_server_of_the_own_zone_is_ejected_or_starts() -> None:
     """Beside weights of 1, a tenth of its weight would still get nearly all traffic."""
-    servers = {"web-0": "eu-1", "web-4": "eu-2", "web-5": "eu-2", "web-6": "eu-2"}
-    found = weights(zone_of(replace(inputs(servers), parts={"web-0": part}), None))
-    assert (found["web-0"], found["web-4"]) == expected
+    facts = inputs({"web-0": "eu-1", "web-4": "eu-2", "web-5": "eu-2", "web-6": "eu-2"})
+    found = weights(weigh(replace(facts, outliers={"web-0": Ejection(10, 10, 1)}), None, 0))
+    assert (found["web-0"], found["web-4"]) == (1, 200)
+    starts = replace(facts, service=SERVICE.model_copy(update={"slow_start_s": 10}))
+    cold = weigh(replace(starts, running={**facts.running, "web-0": replace(UP, up=False)}), None, 0)
+    found = weights(weigh(starts, cold, 0))
+    assert (found["web-0"], found["web-4"]) == (20, 40)
 
 
 def test_small_weights_of_the_own_zone_are_scaled_up() -> None:
     found = weights(
-        zone_of(inputs({"web-0": "eu-1", "web-1": "eu-1", "web-2": "eu-2"}, by_name={"web-0": 1, "web-1": 2}), None)
+        weigh(inputs({"web-0": "eu-1", "web-1": "eu-1", "web-2": "eu-2"}, by_name={"web-0": 1, "web-1": 2}), None, 0)
     )
     assert found == {"web-0": 128, "web-1": 256, "web-2": 1}
 
 
 def test_weight_of_0_stays() -> None:
     """It is a drain, and must not turn into traffic."""
-    found = weights(zone_of(inputs(FOUR_AND_FOUR, by_name={"web-0": 0, "web-7": 0}), None))
+    found = weights(weigh(inputs(FOUR_AND_FOUR, by_name={"web-0": 0, "web-7": 0}), None, 0))
     assert (found["web-0"], found["web-7"]) == (0, 0)
 
 
@@ -109,16 +111,16 @@ def test_failed_members_count_for_their_zone_and_those_that_left_do_not() -> Non
     base = inputs({"web-0": "eu-1", "web-4": "eu-2"})
     for status, part in ((Status.FAILED, 0.4), (Status.LEFT, 0.0)):
         entries = {**base.entries, "web-1": entry("web-1", "eu-1", status)}
-        found = zone_of(replace(base, entries=entries), None)
-        assert found is not None
-        assert found.shares["eu-2"] == pytest.approx(part)
+        found = weigh(replace(base, entries=entries), None, 0)
+        assert found.zone is not None
+        assert found.zone.shares["eu-2"] == pytest.approx(part)
 
 
 @pytest.mark.parametrize(
-    "case", [inputs(FOUR_AND_FOUR, own=""), replace(inputs({}), service=ServiceSettings(name="web"))]
+    "case", [inputs(FOUR_AND_FOUR, own=""), replace(inputs(FOUR_AND_FOUR, own=""), service=ServiceSettings(name="web"))]
 )
-def test_weights_stay_without_a_zone_or_a_preference(case: ZoneInputs) -> None:
-    assert zone_of(case, None) is None
+def test_weights_stay_without_a_zone_or_a_preference(case: Facts) -> None:
+    assert weigh(case, None, 0).backend == case.backend
 
 
 TWO_AND_ONE: Priorities = (("eu-1",), ("eu-2", "eu-3"), ("us-1",))
@@ -176,9 +178,9 @@ def test_order_of_the_settings_takes_precedence_over_the_measured_one(
     """The own zone and those without servers are ignored in it, so all balancers can have the same settings."""
     service = ServiceSettings(name="web", prefer="zone", spill_priority=spill_priority)
     base = inputs({"web-0": "eu-1", "web-1": "eu-2", "web-2": "us-1", "web-3": "us-2"})
-    tags = {"zone": "eu-1"}
-    found = zones_of((service,), (base.backend,), base.entries, {}, tags, {}, priorities=lambda _: measured)
-    assert found["web"].priorities == expected
+    zone = weigh(replace(base, service=service, zone_order=measured), None, 0).zone
+    assert zone is not None
+    assert zone.priorities == expected
 
 
 @given(zone=WEIGHTS, serving=st.floats(0, 1), others=st.tuples(WEIGHTS, WEIGHTS), spill_below=st.floats(0.05, 1))
@@ -191,47 +193,3 @@ def test_no_server_of_the_own_zone_has_more_load_than_at_the_limit(
     assert 1 == shares["a"] >= shares["b"] >= shares["c"] >= 0
     load = zone / sum(shares[each] * weight for each, weight in here.items()) if here["a"] else 0
     assert load <= 1 / spill_below * 1.0001 or shares["c"] == 1 or not here["c"]
-
-
-STEPS = st.lists(
-    st.tuples(
-        st.sampled_from(NAMES),
-        st.sampled_from(["eu-1", "eu-2", "us-1", ""]),
-        st.sampled_from([0, 1, 100, 256]),
-        st.sampled_from(Status),
-        st.sampled_from([True, False, None]),
-        st.sampled_from([0.0, 0.1, 1.0]),
-        st.booleans(),
-        st.sampled_from([(), (("eu-2",),), (("us-1", "eu-2"), ("",))]),
-    ),
-    max_size=12,
-)
-
-
-@given(steps=STEPS)
-def test_incremental_weights_equal_the_complete_ones(
-    steps: list[tuple[str, str, int, Status, bool | None, float, bool, Priorities]],
-) -> None:
-    """Each server that serves has at least weight 1, and at most what HAProxy accepts."""
-    now, last = inputs({}), None
-    for name, zone, weight, status, answers, part, is_served, order in steps:
-        servers = {**now.backend.by_name, name: server(name, zone, weight)}
-        if not is_served:
-            del servers[name]
-        answering = {key: each for key, each in now.answering.items() if key != ("web", name)}
-        now = replace(
-            now,
-            backend=Backend("web", tuple(servers[each] for each in sorted(servers))),
-            entries={**now.entries, name: entry(name, zone, status, weight)},
-            answering=answering if answers is None else {**answering, ("web", name): answers},
-            parts={**now.parts, name: part},
-        )
-        now = replace(now, priorities=order)
-        last = zone_of(now, last)
-        fresh = zone_of(now, None)
-        assert last is not None
-        assert fresh is not None
-        assert (weights(last), last.counted, last.shares) == (weights(fresh), fresh.counted, fresh.shares)
-        for each, before in zip(last.backend.servers, now.backend.servers, strict=True):
-            assert (each.weight > 0) is (before.weight > 0)
-            assert each.weight <= MAX_WEIGHT

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Entry, Member, RunningServer, Server, Status
 from rosterd.model.running import CheckFailure
-from rosterd.policy.panic_mode import TRIED_EVERY, TRIED_FOR_S, Checks, PanicMode, lone_server_of, panic_mode_of
+from rosterd.weights.panic_mode import RESTART_S, TRIED_EVERY, TRIED_FOR_S, Checks, PanicMode, panic_mode_after
 
 ADDRESS = IPv4Address("10.0.0.1")
 NO_TRIAL = TRIED_FOR_S
@@ -52,6 +52,10 @@ def checks(*servers: RunningServer, status: Status = Status.ALIVE) -> Checks:
     )
 
 
+def panic_mode_of(found: Checks, panic_ratio: float, last: PanicMode, now: float) -> PanicMode:
+    return panic_mode_after(last, frozenset({*last.checks.servers, *found.servers}), found, panic_ratio, now)
+
+
 def forced(found: Checks, now: float = NO_TRIAL, panic_ratio: float = 0.5) -> str:
     """Return the names of the forced servers."""
     return "".join(sorted(panic_mode_of(found, panic_ratio, PanicMode(), now).forced))
@@ -73,8 +77,23 @@ def test_server_that_accepts_no_connection_gets_no_traffic() -> None:
     assert forced(checks(seen("a", ERROR), seen("b", REFUSED), seen("c", ERROR))) == "ac"
 
 
-def test_servers_of_failed_members_do_not_count() -> None:
-    assert forced(checks(seen("a", ERROR), status=Status.FAILED)) == ""
+@pytest.mark.parametrize("status", Status)
+def test_server_takes_traffic_whatever_gossip_says_of_its_agent(status: Status) -> None:
+    assert forced(checks(seen("a", ERROR), status=status)) == "a"
+
+
+def test_nodes_that_are_gone_start_no_panic_mode() -> None:
+    found = checks(seen("a"), seen("b", ERROR), seen("c", REFUSED), seen("d", REFUSED), status=Status.FAILED)
+    assert forced(found) == ""
+
+
+@pytest.mark.parametrize(("after_s", "expected"), [(0.0, {"b"}), (2 * RESTART_S, set())])
+def test_agent_that_restarts_under_a_new_name_is_the_same_node(after_s: float, expected: set[str]) -> None:
+    old = checks(seen("a", ERROR))
+    last = panic_mode_of(old, 0.5, PanicMode(), 0.0)
+    last = panic_mode_of(replace(checks(), answered=old.answered), 0.5, last, 0.0)
+    new = replace(checks(seen("b", ERROR)), answered=old.answered)
+    assert panic_mode_of(new, 0.5, last, after_s).ignored == expected
 
 
 def test_servers_that_never_passed_do_not_count() -> None:
@@ -153,7 +172,7 @@ def test_last_server_is_tried_once_it_passes_a_check_of_the_daemon() -> None:
     ],
 )
 def test_lone_server_is_the_only_one_that_can_take_traffic(servers: list[RunningServer], expected: str) -> None:
-    assert lone_server_of(panic_mode_of(checks(*servers), 0.9, PanicMode(), NO_TRIAL)) == expected
+    assert panic_mode_of(checks(*servers), 0.9, PanicMode(), NO_TRIAL).lone_server == expected
 
 
 def with_server(before: Checks, server: RunningServer, status: Status | None) -> Checks:
@@ -185,7 +204,7 @@ def test_incremental_result_equals_the_complete_one(
     now, last = checks(), PanicMode()
     for name, failure, check_off, status, at in steps:
         now = with_server(now, seen(name, failure, check_off=check_off), status)
-        last = panic_mode_of(now, panic_ratio, last, at)
+        last = panic_mode_after(last, frozenset(name), now, panic_ratio, at)
         complete = panic_mode_of(now, panic_ratio, PanicMode(), at)
         assert (last.results, last.failing, last.unreachable) == (
             complete.results,

@@ -1,0 +1,133 @@
+"""Ejection: a server that fails far more requests than its peers is on standby for a time, whatever its check says.
+
+- Requests are counted in windows. An error is a 5xx response, or a request that got no complete response.
+- A server is an outlier once `error_limit` of its requests, and at least `MIN_ERRORS`, are errors, unless its peers
+  fail about as many: then the cause is the request, or something that all servers share.
+- It is ejected for `FIRST_S`. The time doubles if that happens again within the time that it was out.
+- At most `max_ejected_ratio` of the servers are ejected, the worst first, and never all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from math import sqrt
+from typing import Final, NamedTuple
+
+from rosterd.model.counting import was_reset
+
+WINDOW_S: Final = 10.0
+MIN_ERRORS: Final = 5
+FIRST_S: Final = 10.0
+MAX_S: Final = 300.0
+
+MIN_FACTOR: Final = 1.5
+MIN_DEVIATIONS: Final = 3.0
+"""An outlier's error ratio exceeds that of its peers by this factor, and by this many standard errors."""
+
+MIN_PEER_TRAFFIC: Final = 0.1
+"""Peers with less than this part of a server's requests, such as those on standby, are no basis for a comparison."""
+
+
+class Sample(NamedTuple):
+    """Requests that have ended, and the errors among them."""
+
+    total: int
+    errors: int
+
+    @property
+    def ratio(self) -> float:
+        """The part that were errors."""
+        return self.errors / self.total if self.total else 0.0
+
+
+class Counters(NamedTuple):
+    """HAProxy's counters of one server."""
+
+    sent: int = 0
+    responses: int = 0
+    status_5xx: int = 0
+    broken: int = 0
+    """Responses that were invalid, cut short or timed out."""
+    aborted: int = 0
+    """Requests that the client gave up."""
+    active: int = 0
+    """Requests in progress."""
+
+    def since(self, before: Counters) -> Sample:
+        """Return the requests after `before`; all of them if a new worker has begun at zero."""
+        if was_reset(before.sent, self.sent):
+            before = Counters()
+        responses = max(0, self.responses - before.responses)
+        # HAProxy counts no error for a request that it retries, or that a keep-alive client has to repeat. An active
+        # request may have its response already, so this is a lower bound.
+        lost = self.sent - before.sent - responses - max(0, self.aborted - before.aborted) - self.active
+        failed = max(0, self.broken - before.broken, lost)
+        return Sample(responses + failed, max(0, self.status_5xx - before.status_5xx) + failed)
+
+
+@dataclass(frozen=True, slots=True)
+class Ejection:
+    """The last ejection of a server."""
+
+    lasts_s: float
+    until: float
+    error_ratio: float
+
+
+@dataclass(frozen=True, slots=True)
+class Outliers:
+    """The outliers of one service."""
+
+    window: Mapping[str, Counters] = field(default_factory=dict)
+    """The counters at the beginning of the window."""
+    window_at: float = 0.0
+    ejections: Mapping[str, Ejection] = field(default_factory=dict)
+    """Present and recent ejections."""
+    out: Mapping[str, Ejection] = field(default_factory=dict)
+    """Present ejections."""
+
+
+def outliers_after(
+    last: Outliers, counters: Mapping[str, Counters], error_limit: float, max_ejected_ratio: float, now: float
+) -> Outliers:
+    """Return the outliers by the newest counters of all servers of a service."""
+    ejections = {
+        name: each for name, each in last.ejections.items() if name in counters and now < each.until + each.lasts_s
+    }
+    out = {name: each for name, each in ejections.items() if now < each.until}
+    window = {name: last.window.get(name, each) for name, each in counters.items()}
+    samples = {
+        name: each.since(window[name]) for name, each in counters.items() if each != window[name] and name not in out
+    }
+    total, errors = sum(each.total for each in samples.values()), sum(each.errors for each in samples.values())
+    bad = [
+        name
+        for name, each in samples.items()
+        if each.errors >= MIN_ERRORS
+        and each.ratio >= error_limit
+        and _stands_out(each, Sample(total - each.total, errors - each.errors))
+    ]
+    room = max(0, max_out(len(counters), max_ejected_ratio) - len(out))
+    for name in sorted(bad, key=lambda name: (-samples[name].ratio, name))[:room]:
+        lasts_s = min(MAX_S, 2 * ejections[name].lasts_s) if name in ejections else FIRST_S
+        ejections[name] = out[name] = Ejection(lasts_s, now + lasts_s, samples[name].ratio)
+    if now >= last.window_at + WINDOW_S:
+        return Outliers(counters, now, ejections, out)
+    return Outliers(window | {name: counters[name] for name in out}, last.window_at, ejections, out)
+
+
+def _stands_out(server: Sample, peers: Sample) -> bool:
+    """Return whether chance does not explain the server's errors, by a two-proportion z-test."""
+    if server.ratio < MIN_FACTOR * peers.ratio:
+        return False
+    if peers.total < MIN_PEER_TRAFFIC * server.total:
+        return True
+    pooled = (server.errors + peers.errors) / (server.total + peers.total)
+    standard_error = sqrt(pooled * (1 - pooled) * (1 / server.total + 1 / peers.total))
+    return server.ratio - peers.ratio >= MIN_DEVIATIONS * standard_error
+
+
+def max_out(servers: int, max_ejected_ratio: float) -> int:
+    """Return how many servers may be ejected: at least one of a few, and never all."""
+    return min(servers - 1, max(1, int(servers * max_ejected_ratio)))

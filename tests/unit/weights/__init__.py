@@ -1,0 +1,1 @@
+"""Effective weights: zones, ejection, panic mode and slow start."""
