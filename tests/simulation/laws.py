@@ -8,6 +8,7 @@ from rosterd.model import Nothing
 from tests.simulation.manner import OBSERVE_S
 from tests.simulation.sharing import differing, parses, shares, weight_of
 from tests.simulation.world import Balancer, Cluster, Node, World
+from tests.support.haproxy_fake import Mood
 
 QUIET_S = 2_000.0
 """The time after the last incident in which holds, damping and back-off end."""
@@ -17,6 +18,8 @@ NOTICED_S = OBSERVE_S + 30.0
 
 REST_S = OBSERVE_S + QUIET_S
 """The duration of `settle`."""
+
+MAX_STANDBY_SHARE = 0.01
 
 
 class LawBroken(Exception):
@@ -51,7 +54,7 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     damped = {each.name for each in decision.damped} if decision else set[str]()
     asking = {name for name, weight in _wanted(balancer.heard).items() if weight}
     takes, answering = serving(balancer), asking - cluster.failures.keys() - manual - damped
-    if out := answering - takes:
+    if out := answering - takes - _may_stand_by(balancer, cluster):
         raise LawBroken(f"{balancer.name}: members ask for requests and get none: {sorted(out)}")
     known = balancer.heard.values()
     gone = {node.name for node in known if node.status == "left" or "state" in dict(node.tags)}
@@ -61,9 +64,58 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
         )
 
 
+def _may_stand_by(balancer: Balancer, cluster: Cluster) -> set[str]:
+    """Return the members that need no weight while another server takes the requests."""
+    (service,) = balancer.loop.settings.services
+    if not (service.prefer and serving(balancer)):
+        return set()
+    return cluster.outliers | {name for name, node in balancer.heard.items() if _zone(node) != balancer.zone}
+
+
+def _zone(node: Node) -> str:
+    return dict(node.tags).get("zone", "")
+
+
+def check_weights(balancer: Balancer, cluster: Cluster) -> None:
+    """Check the effective weights against the faults of the cluster, and that HAProxy has those of the status."""
+    weights = balancer.loop.report().weights.get("nodes")
+    if weights is None:
+        return
+    runs = balancer.haproxy.weights()
+    if wrong := {name for name, weight in runs.items() if (found := weights.of(name)) and found.weight != weight}:
+        raise LawBroken(f"{balancer.name}: HAProxy has other weights than the status: {sorted(wrong)}")
+    ready = {each.name: each for each in weights.facts.backend.servers if each.weight and not each.is_by_hand}
+    usable = {name for name in ready if cluster.failures.get(name) != "L4CON" and name in balancer.answered_names}
+    if usable and not serving(balancer):
+        raise LawBroken(f"{balancer.name}: no server takes requests, although these could: {sorted(usable)}")
+    if weights.panic_mode.is_on:
+        return  # a trial may hold back the only good server
+    good = ready.keys() - cluster.failures.keys() - cluster.outliers
+    standby = cluster.outliers & ready.keys() if good else set()
+    local = {name for name, node in cluster.nodes.items() if _zone(node) == balancer.zone}
+    if weights.zone and local and local <= good and balancer.heard == cluster.nodes == _members(cluster.nodes):
+        standby |= ready.keys() - local
+    limit = 0 if weights.facts.service.balance == "leastconn" else MAX_STANDBY_SHARE * sum(runs.values())
+    if sum(runs.get(name, 0) for name in standby) > limit:
+        raise LawBroken(f"{balancer.name}: too many requests go to {sorted(standby)}: {runs}")
+
+
+async def check_handover(balancer: Balancer) -> None:
+    """Stop the daemon, and check that it leaves nothing that only a daemon could undo."""
+    weights = balancer.loop.report().weights.get("nodes")
+    await balancer.stop()
+    if weights is None or balancer.haproxy.mood is not Mood.WELL:
+        return
+    if off := balancer.haproxy.unchecked & weights.panic_mode.failing:
+        raise LawBroken(f"{balancer.name}: the daemon has left checks off: {sorted(off)}")
+    if out := {name for name, weight in balancer.haproxy.weights().items() if name in weights.parked and not weight}:
+        raise LawBroken(f"{balancer.name}: the daemon has left servers on standby without a weight: {sorted(out)}")
+
+
 async def settle(world: World) -> None:
     """End all faults, and let time pass. Failed members leave for good."""
     world.cluster.failures.clear()
+    world.cluster.outliers.clear()
     for node in list(world.cluster.nodes.values()):
         if node.status == "failed":
             world.cluster.change(node.name, status="left")

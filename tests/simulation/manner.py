@@ -52,15 +52,16 @@ class Manner:
 
 PLAIN: Final = Manner("by the defaults", {}, {})
 SHARING: Final = Manner(
-    "with shares by zone, slow start and panic mode",
+    "with zones, ejection, slow start and panic mode",
     {},
-    {"prefer": "zone", "slow_start_s": 20.0, "panic_ratio": 0.5, "check": {"fast_interval_s": 5.0}},
+    {"prefer": "zone", "slow_start_s": 20.0, "panic_ratio": 0.5, "error_limit": 0.2, "check": {"fast_interval_s": 5.0}},
 )
 """With the default check interval, HAProxy would be read five times a second."""
 
+LEASTCONN: Final = Manner("the same with leastconn", {}, {**SHARING.service, "balance": "leastconn"})
 RELOADING: Final = Manner("by reloads alone", {"apply_mode": "reload"}, {})
 
-MANNERS: Final = (PLAIN, SHARING, PLAIN, RELOADING)
+MANNERS: Final = (PLAIN, SHARING, PLAIN, RELOADING, LEASTCONN)
 
 
 def manner_of(seed: int) -> Manner:

@@ -8,7 +8,16 @@ from pathlib import Path
 from shutil import rmtree
 from typing import NamedTuple
 
-from tests.simulation.laws import NOTICED_S, REST_S, LawBroken, check_rest, check_silence, check_traffic, settle
+from tests.simulation.laws import (
+    NOTICED_S,
+    REST_S,
+    LawBroken,
+    check_rest,
+    check_silence,
+    check_traffic,
+    check_weights,
+    settle,
+)
 from tests.simulation.manner import Manner, manner_of
 from tests.simulation.script import Incident, play, script_of
 from tests.simulation.work import HOUR_S, Work, counted_work
@@ -69,6 +78,7 @@ async def _broken_law(place: World, script: Sequence[Incident], work: Work) -> s
                     check_silence(balancer, served)
                 if incident.pause_s >= NOTICED_S:
                     check_traffic(balancer, place.cluster)
+                    check_weights(balancer, place.cluster)
         await settle(place)
         check_rest(place)
         await work.check_quiet_hour(place)

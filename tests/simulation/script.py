@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from tests.simulation.laws import check_handover
 from tests.simulation.world import ZONES, Balancer, Node, World
 from tests.support.haproxy_fake import Mood
 
@@ -77,6 +78,10 @@ def _pass_checks(world: World, incident: Incident) -> None:
     world.cluster.failures.pop(_name(incident.node), None)
 
 
+def _fail_requests(world: World, incident: Incident) -> None:
+    (world.cluster.outliers.add if incident.value else world.cluster.outliers.discard)(_name(incident.node))
+
+
 def _tag(tag: str) -> Callable[[World, Incident], None]:
     def change(world: World, incident: Incident) -> None:
         known = world.cluster.nodes.get(_name(incident.node))
@@ -116,6 +121,8 @@ def _by_hand(balancer: Balancer, incident: Incident) -> None:
     balancer.haproxy.execute(f"set server nodes/{_name(incident.node)} state {incident.value}")
 
 
+STOPS: Final = "the daemon stops gracefully"
+
 KINDS: Final[Mapping[str, tuple[int, tuple[str, ...], Callable[[World, Incident], None]]]] = {
     "joins": (8, ("",), _join),
     "leaves": (3, ("",), _status("left")),
@@ -123,6 +130,7 @@ KINDS: Final[Mapping[str, tuple[int, tuple[str, ...], Callable[[World, Incident]
     "moves": (1, ("1", "2"), _move),
     "fails checks": (3, ("L4CON", "L7STS"), _fail_checks),
     "passes checks": (2, ("",), _pass_checks),
+    "fails requests": (2, ("", "500"), _fail_requests),
     "weight": (4, ("", "0", "1", "50", "256"), _tag("weight")),
     "zone": (1, ("", *ZONES), _tag("zone")),
     "bad weight": (1, ("many",), _tag("weight")),
@@ -131,6 +139,7 @@ KINDS: Final[Mapping[str, tuple[int, tuple[str, ...], Callable[[World, Incident]
     "agent is back": (2, ("",), _at_balancer(_agent_back)),
     "agent starts anew": (1, ("",), _at_balancer(lambda balancer, _: balancer.restart_agent())),
     "the daemon starts anew": (1, ("",), _at_balancer(_restart)),
+    STOPS: (1, ("",), _at_balancer(_restart)),
     "the daemon dies": (2, ("0", "1", "2", "5"), _at_balancer(_kill)),
     "HAProxy starts anew": (1, ("",), _at_balancer(lambda balancer, _: balancer.haproxy.restart())),
     "HAProxy answers badly": (1, ("garbled", "cut short"), _at_balancer(_misbehave)),
@@ -163,6 +172,8 @@ def script_of(seed: int, *, length: int, members: int, balancers: int) -> list[I
 
 async def play(world: World, incident: Incident) -> None:
     """Apply an incident, update the agents, and let time pass."""
+    if incident.what == STOPS:
+        await check_handover(world.balancers[incident.balancer % len(world.balancers)])
     KINDS[incident.what][2](world, incident)
     for number in incident.heard:
         if number < len(world.balancers) and incident.what != "agent starts anew":

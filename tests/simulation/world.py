@@ -16,6 +16,7 @@ from rosterd.model import MemberRecord, Nothing, Running, Server
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.counters import Metrics
+from rosterd.weights.ejection import Ejection, Outliers
 from tests.simulation.direct_socket import directly
 from tests.simulation.haproxy import DaemonDied, SimulatedHAProxy
 from tests.simulation.manner import Manner
@@ -37,6 +38,8 @@ MISBEHAVES_S = 12.0
 """The duration of HAProxy's faults. It is longer than the silence that the daemon expects during a reload."""
 
 MAX_TURNS_OF_A_STEP = 5_000
+
+EJECTION = Ejection(10.0, 0.0, 1.0)
 
 ZONES = "a", "b", "c"
 """The zones of balancers and members, by their numbers."""
@@ -68,6 +71,8 @@ class Cluster:
     nodes: dict[str, Node] = field(default_factory=dict)
     failures: dict[str, str] = field(default_factory=dict)
     """The members that fail their health checks, each with HAProxy's status for the failure."""
+    outliers: set[str] = field(default_factory=set)
+    """The members that fail far more requests than their peers."""
 
     def change(self, name: str, **changes: object) -> None:
         """Change a member."""
@@ -83,6 +88,7 @@ class Balancer:
     haproxy: SimulatedHAProxy
     begin: Callable[[float], Loop]
     """Returns the loop of a daemon that starts at this time."""
+    outliers: set[str]
     loop: Loop = field(init=False)
     has_to_restart: bool = False
     has_agent: bool = True
@@ -171,6 +177,8 @@ class Balancer:
             await self._restart()
         loop, controller = self.loop, self.loop.controller
         until = loop.now + seconds
+        if self._note_outliers():
+            controller.wakeup.set("poll")
         for _ in range(MAX_TURNS_OF_A_STEP):
             if not controller.wakeup.is_set and self.next_at - loop.now >= UPDATE_S:
                 await controller.file_sync.settle()
@@ -193,10 +201,24 @@ class Balancer:
         loop, controller = self.loop, self.loop.controller
         before, looks = self._known, loop.now >= controller.next_look.due_at
         await loop.lone_servers.check()
+        self._note_outliers()
         await controller.turn()
         if looks and before == self._known and self._is_at_rest:
             self._skip_looks(until)
         self.next_at = loop.now + max(SHORTEST_STEP_S, controller.seconds_to_next())
+
+    def _note_outliers(self) -> bool:
+        """Stand in for the reading of counters, which the simulated HAProxy lacks; return whether that is news."""
+        watch = self.loop.parts.outliers
+        before, watch.found = watch.found, {"nodes": Outliers(out=dict.fromkeys(self.outliers, EJECTION))}
+        return before != watch.found
+
+    async def stop(self) -> None:
+        """Stop the daemon gracefully; the next one starts when time passes."""
+        self.has_to_restart = True
+        kills_after, self.haproxy.kills_after = self.haproxy.kills_after, None
+        await self.loop.controller.hand_over()
+        self.haproxy.kills_after = kills_after
 
     @property
     def _known(self) -> tuple[Running | None, Outcome | None]:
@@ -282,4 +304,4 @@ def _balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Bala
         haproxy.clock = loop.clock
         return loop
 
-    return Balancer(folder.name, zone, haproxy, begin)
+    return Balancer(folder.name, zone, haproxy, begin, cluster.outliers)

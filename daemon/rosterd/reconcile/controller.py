@@ -119,13 +119,13 @@ class Controller:
                 self.version += 1
                 await self.wakeup.wait(wait_s)
             self.notifier.stopping()
-            await self._hand_over()
+            await self.hand_over()
             await self.executor.flush_on_stop()
         finally:
             stopped.cancel()
             await self.file_sync.end()
 
-    async def _hand_over(self) -> None:
+    async def hand_over(self) -> None:
         """Undo what HAProxy could not recover from without the daemon: checks that are off, and lowered weights."""
         if not self.weighting.weights:
             return
