@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import NamedTuple
 
+from rosterd.model.running import WAIT_SERVER
 from tests.pairs.cluster import ZONES
 
 SICK, STARTING, OPERATED, REMOTE = 0, 1, 2, 4
@@ -110,9 +111,13 @@ def _restart_daemon(cluster, how):
 
 def _restart_balancer_agent(cluster):
     agent, mark = cluster.balancer.agent, cluster.daemon.mark()
+    for node in cluster.nodes:
+        node.agent.pause()  # or their gossip may fill the new agent's table before the daemon has read it
     agent.kill()
     agent.start()
     cluster.daemon.wait_event("member.unseen", mark)
+    for node in cluster.nodes:
+        node.agent.resume()
     agent.join_now(*(node.agent.gossip for node in cluster.nodes))
     cluster.until(lambda: not any(row["kept"] for row in cluster.rows().values()), "all members to be seen again")
 
@@ -126,7 +131,10 @@ def _restart_node_agents(cluster, how):
             node.agent.wait()
             cluster.start_agent(node)
         names = {node.name for node in cluster.nodes}
-        cluster.until(lambda names=names: cluster.balancer.running_names() == names, "the servers of the new agents")
+        cluster.until(
+            lambda names=names: cluster.balancer.running_names() - {WAIT_SERVER} == names,
+            "the servers of the new agents",
+        )
         cluster.until(lambda: all(row["up"] for row in cluster.rows().values()), "all servers to be up")
     _end_slow_start(cluster)
 
