@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import shlex
 import sys
 import tempfile
@@ -14,6 +15,7 @@ from itertools import count
 from pathlib import Path
 
 from haproxy.node import state_handler
+from tests.support import forked_rosterd
 from tests.support.balancer import Balancer
 from tests.support.loopback import RPC_PORT, free_address, free_port
 from tests.support.serf_agent import SerfAgent
@@ -150,6 +152,11 @@ class Cluster:
         """Run a command that has to succeed."""
         done = self.daemon.command(*arguments)
         assert done.returncode == 0, done.stderr
+
+    def roll(self, *options):
+        """Roll with a command that does nothing. The settings have to stand before it."""
+        arguments = ("roll", "--settings", str(self.daemon.settings_file), *options, "--", "true")
+        return forked_rosterd.run(arguments, os.environ, "", 2 * WITHIN_S)
 
     # --- what status says -------------------------------------------------------------------------------------------
 

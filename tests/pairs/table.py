@@ -167,7 +167,7 @@ def _roll(cluster):
     is_panic = not cluster.nodes[0].passes_checks
     for node in cluster.nodes[OPERATED], cluster.nodes[REMOTE]:
         wait = "4" if is_panic else "60"
-        done = cluster.daemon.command("roll", "--match", f"node={node.label}", "--wait", wait, "--", "true")
+        done = cluster.roll("--match", f"node={node.label}", "--wait", wait)
         assert (done.returncode != 0) is is_panic, f"a node is back only after a check has passed: {done.stderr}"
         if is_panic:
             cluster.command("ready", node.label)
