@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 GOSSIP_PORT = 7946
 ENCRYPT_KEY_SIZES = (16, 24, 32)
+MAX_FILE_BYTES = 1024 * 1024
 
 # Serf reports a name conflict by these; anything else could not be typed into its command line either.
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -94,6 +95,22 @@ def read_settings(environ: Mapping[str, str]) -> AgentSettings:
     if reader.problems:
         raise AgentSettingsError(reader.problems)
     return settings
+
+
+def read_small_file(path: Path) -> str:
+    """Return the text of a file of keys or seeds, without the byte order mark that Windows editors add.
+
+    Raises:
+        OSError: it cannot be read, is too large, or is no text.
+    """
+    with path.open("rb") as file:
+        content = file.read(MAX_FILE_BYTES + 1)
+    if len(content) > MAX_FILE_BYTES:
+        raise OSError(f"{path} is larger than 1 MiB")
+    try:
+        return content.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        raise OSError(f"{path} is not UTF-8: save it as UTF-8") from None
 
 
 def keys_of(keyring: str) -> tuple[str, ...]:
@@ -206,8 +223,8 @@ class _Reader:
 
     def _content(self, key: str, path: str) -> str:
         try:
-            return Path(path).read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError) as error:
+            return read_small_file(Path(path))
+        except OSError as error:
             self._note(key, f"cannot read {path}: {error}")
             return ""
 

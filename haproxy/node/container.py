@@ -75,7 +75,7 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     own = {"NODE": node, "NODE_SPOOL": str(spool), "LOGS_HOST": collector, "LOGS_FORWARD": "on" if collector else "off"}
     if environ.get("SERF_ENCRYPT_KEY_FILE"):
         keyring = Path(environ["NODE_RUN"]) / "keyring"
-        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="ascii"))
+        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
         own["SERF_KEYRING_FILE"] = str(keyring)
     if environ.get("NODE_HOST"):
         own["NODE_ADDRESS"] = address_of(environ["NODE_HOST"])

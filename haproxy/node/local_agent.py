@@ -82,7 +82,7 @@ class LocalAgent:
         }
 
     def _serf(self, *arguments: str) -> str:
-        environ = {**os.environ, "SERF_RPC_AUTH": RPC_KEY.read_text(encoding="utf-8").strip()}
+        environ = {**os.environ, "SERF_RPC_AUTH": RPC_KEY.read_text(encoding="utf-8-sig").strip()}
         if address := self.settings.get("SERF_RPC_ADDRESS"):
             environ["SERF_RPC_ADDR"] = address
         try:

@@ -75,7 +75,7 @@ def main(arguments: Sequence[str], environ: Mapping[str, str]) -> str:
     try:
         variables = {
             **({"SERF_RPC_ADDR": address} if address else {}),
-            **({"SERF_RPC_AUTH": Path(key_file).read_text(encoding="utf-8").strip()} if key_file else {}),
+            **({"SERF_RPC_AUTH": Path(key_file).read_text("utf-8-sig").strip()} if key_file else {}),
         }
         return change_tags(changes, {**environ, **variables})
     except (OSError, UnicodeDecodeError) as error:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import copy
 import os
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from rosterd.settings.mistakes import Mistakes, nearest_variable
 from rosterd.settings.platform_variables import is_of_platform
 from rosterd.settings.sections import Settings
 from rosterd.settings.variables import from_variables, overridden, variable_of
+from rosterd.system.bounded_input import MAX_SETTINGS_BYTES, parse_toml
 from rosterd.system.regular_file import read_text
 
 
@@ -85,15 +85,15 @@ def _read_toml(path: Path | None) -> dict[str, Any]:
     if path is None:
         return {}
     try:
-        text = read_text(path)
+        text = read_text(path, MAX_SETTINGS_BYTES)
         if not text.strip():
             raise SettingsError((f"{path}: is empty; for a default of every key, write a comment into it",))
-        content = tomllib.loads(text)
+        content = parse_toml(text)
     except OSError as error:
         raise SettingsError((f"{path}: cannot be read: {error.strerror}",)) from error
     except UnicodeDecodeError as error:
         raise SettingsError((f"{path}: is not UTF-8 (byte {error.start})",)) from error
-    except (ValueError, RecursionError) as error:  # also for a number or a nesting that Python refuses
+    except ValueError as error:  # also for a number that Python refuses
         raise SettingsError((f"{path}: is not TOML: {error}",)) from error
     if problem := compat.version_error(content.pop("version", None)):
         raise SettingsError((f"{path}: {problem}",))

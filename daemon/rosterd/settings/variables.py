@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
+from json import JSONDecodeError
 from typing import Any, get_args, get_origin
 
 from pydantic import BaseModel
@@ -11,6 +11,7 @@ from pydantic import BaseModel
 from rosterd.errors import SettingsError
 from rosterd.paths import ENV_PREFIX
 from rosterd.settings.sections import Settings
+from rosterd.system.bounded_input import parse_json
 
 
 def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
@@ -26,9 +27,10 @@ def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
         if not variable.upper().startswith(ENV_PREFIX) or section not in Settings.model_fields:
             continue
         try:
-            value = json.loads(text) if _is_json(section, key) else text
-        except ValueError:
-            problems.append(f"{variable}: is not JSON, in which lists, tables and sections are given")
+            value = parse_json(text) if _is_json(section, key) else text
+        except ValueError as error:
+            cause = "" if isinstance(error, JSONDecodeError) else f": {error}"
+            problems.append(f"{variable}: is not JSON, in which lists, tables and sections are given{cause}")
             continue
         merged = overridden(merged, {section: {key: value} if key else value})
     if problems:
