@@ -1,6 +1,6 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test unit simulate examples packaging compat e2e faults apps browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
+.PHONY: help setup demo test unit simulate examples packaging compat images e2e faults apps browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -39,6 +39,9 @@ examples: ## Run each documented command, the examples and the demo, as a reader
 packaging: ## Test set-up, packages and upgrades, which make virtual environments (P="-k wheel" for some)
 	@compose/setup test
 	@.venv/bin/python -m pytest tests/packaging -n 2 $(P)
+
+images: ## Build the container images; needs only Docker and Python 3
+	@python3 -m compose.containers.images
 
 compat: ## Upgrade from each release under load, roll back, and mix versions (K="-k mixed" for some); needs the git history
 	@compose/setup test

@@ -21,7 +21,7 @@ from tools.markdown import Block, Page
 
 TREE: Final = Path(__file__).resolve().parents[2]
 SHELL: Final = "sh"
-LANGUAGES: Final = frozenset({SHELL, "dockerfile", "text", "toml", "ini", "json", "diff", "mermaid"})
+LANGUAGES: Final = frozenset({SHELL, "dockerfile", "text", "toml", "yaml", "ini", "json", "diff", "mermaid"})
 """What a code block may be; only those of the shell are commands."""
 
 
@@ -90,7 +90,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
             "--security-opt apparmor=unconfined rosterd-systemd"
         ),
         "docker exec lb1 rosterd init",
-        "docker build -f compose/Dockerfile --target node -t rosterd/node .",
         "docker build -t my-shop my-shop",
         "docker run -d --network compose_nodes --network-alias cluster -v compose_keys:/var/lib/cluster:ro my-shop",
         "docker compose -f compose/compose.yaml build",
@@ -107,6 +106,22 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         ),
         """curl -H 'Content-Type: application/json' -d '{"delay": 250}' http://localhost/delay""",
         "docker compose -f compose/compose.yaml --profile ha2 down --volumes",
+        "make images",
+        "mkdir ~/shop && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
+        "docker compose up -d --scale app=3",
+        "curl http://localhost/",
+        "docker compose exec balancer rosterd status",
+        "./rosterd-deploy app",
+        (
+            "docker compose exec balancer sh -c 'rosterd keys rotate --keyring /run/node/keyring && "
+            "python3 -m haproxy.node.keys replace </run/node/keyring'"
+        ),
+    ),
+    "needs two container engines": (
+        "docker network create --driver overlay --attachable rosterd",
+        "mkdir -m 700 gossip && docker compose exec -T balancer cat /var/lib/cluster/encrypt_key >gossip/encrypt_key",
+        "docker compose up -d app registrar",
+        "ROSTERD='ssh first-host docker exec shop-balancer-1 rosterd' ./rosterd-deploy app",
     ),
     "tests/packaging runs it, in folders of its own": ("pipx install ./rosterd-*.whl",),
     "changes the machine: packages, services, users, files outside the project": (
