@@ -308,6 +308,21 @@ def test_last_good_server_is_not_drained_while_the_other_is_ejected(cluster: Clu
     assert "no server would be left but web1" in done.stderr
 
 
+def test_renamed_service_is_reported_until_the_drain_is_renamed_too(cluster: Cluster) -> None:
+    balancer = cluster.balancer()
+    _, web2 = cluster.webs()
+    cluster.run("drain", "web1/nodes")
+    assert "there is no service 'shop'" in cluster.run("drain", "web1/shop", code=10)
+    cluster.run("drain", "web1/shop", "--force")
+    balancer.write_settings({"services": [WEB | {"name": "shop"}]})
+    balancer.daemon.wait_event("members.state_ignored", names=["web1"], tags=["state.nodes=drain"])
+    balancer.wait_served(web2)
+    assert balancer.answering() == {web2.address}
+    assert "web1 is not kept out by state.nodes=drain" in balancer.daemon.command("status").stdout
+    cluster.run("ready", "web1/nodes")
+    balancer.until(lambda: balancer.daemon.status()["stray_states"] == [], "the warning to end")
+
+
 def test_dry_run_refuses_what_the_roll_refuses(cluster: Cluster) -> None:
     cluster.balancer(WEB | {"min_servers": 2})
     cluster.webs()

@@ -252,6 +252,11 @@ async def test_drain_with_wait_returns_when_the_last_request_has_finished(cluste
             server = await server_of(cluster, name, "web1")
             assert server is not None
             assert server.weight == 0
+    assert (await cluster.rosterd(balancer, "ready", "--wait", "web1")).code == 0
+    for name in ("balancer", "balancer2"):
+        server = await server_of(cluster, name, "web1")
+        assert server is not None
+        assert (server.is_up, server.weight) == (True, USUAL_WEIGHT)
 
 
 async def test_roll_runs_its_command_for_one_drained_node_after_the_other(

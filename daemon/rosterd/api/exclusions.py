@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.api import schema
-from rosterd.api.overview import ALL, UNMATCHED, Overview
+from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
 from rosterd.model import Member
 from rosterd.policy import Decision
 from rosterd.reconcile.report import Report
@@ -51,9 +51,21 @@ def quarantined_answer(decision: Decision) -> list[schema.Quarantined]:
     ]
 
 
+def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
+    """Return the first members that serve although they have a state for a service, since that does not exist."""
+    report = overview.report
+    services = {service.name for service in report.services}
+    first = (report.table.entries[name].subject for name in overview.members.get((ALL, STRAY), ())[:MAX_NAMES])
+    return [
+        {"name": member.name, "node": member.node, "tags": member.stray_states(services)}
+        for member in first
+        if isinstance(member, Member)
+    ]
+
+
 def unmatched_answer(overview: Overview) -> schema.Unmatched:
     """Return the members that are alive and match no service, without the balancers."""
-    report, names = overview.report, overview.members.get((ALL, UNMATCHED), ())
+    report, names = overview.report, overview.members.get((ALL, STRAY, UNMATCHED), ())
     asked = {tag for service in report.services for tag in service.match}
     first = (report.table.entries[name].subject for name in names[:MAX_NAMES])
     return {

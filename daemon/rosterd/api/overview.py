@@ -27,6 +27,9 @@ QUARANTINED: Final = "quarantined"
 UNMATCHED: Final = "unmatched"
 """The state of members that are alive and match no service; balancers are not meant to."""
 
+STRAY: Final = "stray"
+"""The state of members that are alive and serve, and are drained or in maintenance in a service that does not exist."""
+
 UNHEALTHY: Final = "unhealthy"
 """The label of servers that are not up, and of those that serve although their member or an operator says otherwise."""
 
@@ -116,7 +119,7 @@ class Follower:
 
 
 def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) -> NameIndex:
-    matching = Matching(services)
+    matching, names = Matching(services), {service.name for service in services}
 
     def labels_of(entry: Entry | None) -> Labels:
         if entry is None:
@@ -126,6 +129,8 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
         is_member = isinstance(subject, Member) and subject.role != BALANCER_ROLE
         is_unmatched = entry.status is Status.ALIVE and is_member and not found
         other = QUARANTINED if isinstance(subject, Quarantined) else UNMATCHED if is_unmatched else ALL
+        if isinstance(subject, Member) and entry.status is Status.ALIVE and found and subject.stray_states(names):
+            other = STRAY
         return _member_labels(tuple(service.name for service in found), entry.status.value, other)
 
     return NameIndex(labels_of, versions)

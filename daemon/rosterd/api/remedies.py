@@ -43,6 +43,7 @@ REMEDIES: Mapping[str, Remedy] = {
     troubles.SPILLED: Remedy("a-zone-spills-over", _EXPLAIN),
     troubles.DAMPED: Remedy("a-server-is-damped", _EXPLAIN),
     troubles.QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
+    troubles.STRAY_STATE: Remedy("a-node-does-not-follow", _EXPLAIN),
     troubles.DOWN: Remedy("a-server-is-down", _EXPLAIN),
     troubles.KEPT: Remedy("a-server-is-kept", _EXPLAIN),
     troubles.MANUAL_STATE: Remedy("a-servers-state-was-set-manually", _EXPLAIN),

@@ -12,6 +12,7 @@ from rosterd.api.exclusions import (
     displaced_answer,
     full_answer,
     quarantined_answer,
+    stray_states_answer,
     unmatched_answer,
 )
 from rosterd.api.old_workers import old_workers_answer
@@ -81,6 +82,7 @@ def status_frame(
         "full": full_answer(decision),
         "damped": damped_answer(decision, report),
         "quarantined": quarantined_answer(decision),
+        "stray_states": stray_states_answer(overview),
         "unmatched": unmatched_answer(overview),
         "plan": plan_answer(report.planned),
         "refused": refused_answer(report.refused),

@@ -24,7 +24,7 @@ DOWN, KEPT, MANUAL_STATE = "down", "kept", "manual state"
 
 GUARD, GUARD_OVERRIDDEN, EDIT_REJECTED = "guard", "guard overridden", "edit rejected"
 NOT_SERVING, ACTION_FAILED, NOT_APPLIED = "not serving", "last action failed", "not applied"
-CERTIFICATE = "certificate"
+CERTIFICATE, STRAY_STATE = "certificate", "state ignored"
 SPILLED, CHECKS_IGNORED, EJECTED = "spills over", "checks ignored", "ejected"
 OPEN, DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "open", "displaced", "barred", "full", "damped", "quarantined"
 """The other kinds."""
@@ -63,6 +63,7 @@ def troubles_of(status: Json) -> tuple[Trouble, ...]:
         *_left_out(status),
         *_about_services(status),
         *_waiting(status),
+        *_stray_states(status),
         *_about_servers(status),
     )
 
@@ -157,6 +158,17 @@ def _about_services(status: Json) -> Iterator[Trouble]:
         Trouble(SPILLED, f"{row['name']}: {_spilled(row['zone'])}", node=row["name"])
         for row in status["services"]
         if (row.get("zone") or {"spilled_ratio": 0})["spilled_ratio"] > 0
+    )
+
+
+def _stray_states(status: Json) -> Iterator[Trouble]:
+    yield from _limited(
+        Trouble(
+            STRAY_STATE,
+            f"{row['node']} is not kept out by {' '.join(row['tags'])}: there is no such service here",
+            node=row["name"],
+        )
+        for row in status.get("stray_states", ())
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from ipaddress import IPv4Address, IPv6Address
@@ -112,6 +112,12 @@ class Member:
             self.weight if own.weight is None else own.weight,
             _further_out(own.state, self.state),
         )
+
+    def stray_states(self, services: Container[str]) -> list[str]:
+        """Return the tags `state.NAME=STATE` that take it out of none of these services, as after a rename."""
+        found = self.service_tags.items() if self.state is AdminState.READY else ()
+        out = ((name, tags.state) for name, tags in found if tags.state is not AdminState.READY)
+        return [f"state.{name}={state.value}" for name, state in out if name not in services]
 
 
 @dataclass(frozen=True, slots=True)

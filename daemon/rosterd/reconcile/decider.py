@@ -28,7 +28,7 @@ from rosterd.policy import Decision, Held, Lines, TemplateServers, View, end_of,
 from rosterd.policy.check_pace import paced
 from rosterd.policy.endpoint_history import EndpointHistory
 from rosterd.proxy.config_text.check_factors import factors_in
-from rosterd.reconcile.events.decision_events import log_check_intervals, log_decision
+from rosterd.reconcile.events.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.long_steps import LongSteps
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
@@ -315,6 +315,7 @@ class Decider:
         if decision is self.decision:
             return
         log_decision(self.decision, decision, self._kept_for_s if not decision.guard else lambda _: None)
+        log_stray_states(self.decision, decision, outcome.table)
         if self._override_is_decided:  # one that has come since, while the text was rendered, counts the next time
             self._guard_overridden = decision.guard_overridden != ""
         self.decision = decision

@@ -7,7 +7,16 @@ here by `python -m tools.generated_docs`, and what is made of a report is checke
 
 from rosterd.api.schema.balancers import Balancer, Balancers, Difference
 from rosterd.api.schema.certificates import Certificate, Certificates
-from rosterd.api.schema.exclusions import Barred, Damped, Displaced, Full, Quarantined, Unmatched, UnmatchedMember
+from rosterd.api.schema.exclusions import (
+    Barred,
+    Damped,
+    Displaced,
+    Full,
+    Quarantined,
+    StrayState,
+    Unmatched,
+    UnmatchedMember,
+)
 from rosterd.api.schema.explanation import Explanation, Stage
 from rosterd.api.schema.generations import Blueprint, File, Generation, Generations, LastReload, Refused
 from rosterd.api.schema.haproxy import VOLATILE, OldSession, OldWorker, Proxy, Reachability
@@ -66,6 +75,7 @@ __all__ = [
     "Stage",
     "States",
     "Status",
+    "StrayState",
     "TemplateServer",
     "Traffic",
     "TrafficChange",

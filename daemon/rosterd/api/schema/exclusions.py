@@ -66,6 +66,17 @@ class Quarantined(TypedDict):
     """The field that does not parse, and why."""
 
 
+class StrayState(TypedDict):
+    """A member that is drained or in maintenance in a service that this balancer does not have, as after a rename."""
+
+    name: str
+    """Serf name of the member."""
+    node: str
+    """Name for people: the tag `node`, or else the Serf name."""
+    tags: list[str]
+    """The tags that have no effect, such as `state.shop=drain`."""
+
+
 class UnmatchedMember(TypedDict):
     """A member that is alive and serves nowhere, because no service matches its tags."""
 

@@ -7,7 +7,7 @@ from typing import Annotated
 from typing_extensions import TypedDict
 
 from rosterd.api.schema.certificates import Certificates
-from rosterd.api.schema.exclusions import Barred, Damped, Displaced, Full, Quarantined, Unmatched
+from rosterd.api.schema.exclusions import Barred, Damped, Displaced, Full, Quarantined, StrayState, Unmatched
 from rosterd.api.schema.generations import Blueprint, File, Generations, LastReload, Refused
 from rosterd.api.schema.haproxy import VOLATILE, Proxy, Reachability
 from rosterd.api.schema.members import Page
@@ -82,6 +82,8 @@ class Status(TypedDict):
     """Servers that wait to serve, or whose changes wait, because their members change too often."""
     quarantined: list[Quarantined]
     """Members that do not parse."""
+    stray_states: list[StrayState]
+    """Members that serve although they have a state for a service, since that does not exist here; at most 20."""
     unmatched: Unmatched
     """Members that are alive and match no service."""
     plan: Plan

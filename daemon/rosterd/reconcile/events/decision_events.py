@@ -11,7 +11,8 @@ from typing import Final, TypeAlias, TypeVar
 import structlog
 
 from rosterd.hold_reasons import REASONS
-from rosterd.model import AdminState, Backend, ServerKey
+from rosterd.members.table import Table
+from rosterd.model import AdminState, Backend, Member, ServerKey
 from rosterd.policy import Barred, Damped, Decision, Displaced, Full, Held
 from rosterd.reconcile.events.server_groups import split_groups
 from rosterd.reconcile.state import Reachability
@@ -80,6 +81,24 @@ def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held
     _log_full(old.full if old else (), new.full)
     _log_damped(old.damped if old else (), new.damped)
     _log_displaced(old.displaced if old else (), new.displaced)
+
+
+def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
+    """At the start and when a service goes, warn of servers whose state for one service has no effect."""
+    services = new.lines.keys()
+    if old is not None and old.lines.keys() <= services:
+        return
+    served = {name for servers in new.lines.values() for name in servers}
+    members = (entry.subject for name, entry in table.entries.items() if name in served)
+    stray = {each.node: tags for each in members if isinstance(each, Member) and (tags := each.stray_states(services))}
+    if stray:
+        log.warning(
+            "members.state_ignored",
+            members_total=len(stray),
+            names=sorted(stray)[:MAX_LISTED],
+            tags=sorted({tag for tags in stray.values() for tag in tags})[:MAX_LISTED],
+            effect="there is no such service, so the tags keep no traffic away",
+        )
 
 
 def _log_kept(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callable[[Held], float | None]) -> None:

@@ -1,0 +1,54 @@
+"""The verdicts of one balancer that need a state which is slow to set up. tests/faults/test_deploys.py has the rest."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from rosterd.api.node_use import CheckTiming, server_names, use_of
+from rosterd.proxy.server_use import ServerStat, WorkerUse
+from tests.support.members import record, table_of
+from tests.support.reports import RUNNING, SEEN, at_work
+
+UP = ServerStat("nodes", "web-1", "UP", 100, 0, "L7OK", "200")
+
+
+def use(*stats, options=()):
+    timing = CheckTiming({("nodes", "web-1"): options}, 60)
+    running = replace(RUNNING, backends={"nodes": {"web-1": replace(SEEN, weight=100, up=True)}})
+    return use_of(replace(at_work(), running=running), timing, [WorkerUse(1, False, stats)], "web-1", ())
+
+
+@pytest.mark.parametrize("stats", [(), (replace(UP, status="DOWN"),), (replace(UP, weight=0),)])
+def test_wanted_server_is_not_idle_whatever_haproxy_has_for_the_moment(stats):
+    assert use(*stats).not_idle == "still serves it in nodes"
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({}, ""),
+        ({"status": "UP 1/3"}, "nodes: not up yet (HAProxy: UP 1/3)"),
+        ({"check_status": "INI"}, "nodes: not up yet (HAProxy: UP)"),
+        ({"status": "MAINT"}, "nodes: in maintenance"),
+        ({"is_throttled": True}, "nodes: slow start is not over"),
+    ],
+)
+def test_back_needs_more_than_being_up(changes, reason):
+    assert use(replace(UP, **changes)).not_back == reason
+
+
+def test_age_of_a_check_follows_the_server_line_and_a_check_that_hangs():
+    assert use(UP).checked_s == 3
+    assert use(UP, options=("check", "fastinter", "100ms", "inter", "1m")).checked_s == 90
+    assert use(replace(UP, check_status="* L7OK")).checked_s == 3 + 2 + 60
+
+
+def test_requests_on_a_node_before_its_agent_restarted_count():
+    table = table_of(
+        record("web-a", "10.0.0.1", "failed", node="web"),
+        record("web-b", "10.0.0.1", node="web"),
+        record("web-c", "10.0.0.2", "failed", node="web"),
+    )
+    assert server_names(replace(at_work(), table=table), "web-b") == {"web-a", "web-b"}
