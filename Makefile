@@ -1,6 +1,6 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test unit simulate examples packaging compat images e2e faults apps browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
+.PHONY: help setup demo test unit simulate examples packaging compat images e2e faults apps pairs browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -58,6 +58,10 @@ faults: ## Break everything around a balancer, and fuzz what it reads (F="-k dis
 apps: ## Run Django, Flask, FastAPI, Node, websockets and nginx behind the shipped settings, beside a plain HAProxy (A="-k flask" for some)
 	@compose/setup apps
 	@.venv/bin/python -m pytest tests/apps -n 4 --dist worksteal $(A)
+
+pairs: ## Send requests through zones, ejection, panic mode and slow start, across reloads and restarts (PAIRS=all for all pairs, SEED=n)
+	@compose/setup test
+	@.venv/bin/python -m pytest tests/pairs -n 2 --dist worksteal
 
 monitoring: ## Hold metrics, alert rules and dashboard against what answers, with promtool; installs Debian's prometheus
 	@compose/setup monitoring

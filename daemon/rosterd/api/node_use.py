@@ -171,8 +171,8 @@ def _running(report: Report, service: str, name: str) -> RunningServer | None:
 
 def _reduced(report: Report, stat: ServerStat) -> str:
     """Return why a healthy server has less than its share of the traffic for the time being."""
-    outliers, ramp = report.outliers.get(stat.service), report.ramps.get(stat.service)
-    if outliers and stat.name in outliers.out:
+    weights = report.weights.get(stat.service)
+    if weights and stat.name in weights.ejected:
         return "ejected for its errors"
-    is_ramping = ramp is not None and stat.name in ramp.parts
+    is_ramping = weights is not None and stat.name in weights.ramp.parts
     return "slow start is not over" if is_ramping or stat.is_throttled else ""

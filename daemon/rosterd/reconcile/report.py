@@ -19,8 +19,6 @@ from rosterd.reconcile.planning.next_plan import Planned
 from rosterd.reconcile.state.health import CheckDetails, Health
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.weights.effective import Weights
-from rosterd.weights.ejection import Outliers
-from rosterd.weights.slow_start import Ramp
 
 
 def min_serving(service: ServiceSettings) -> int:
@@ -103,16 +101,6 @@ class Report:
     def why_down(self, service: str, server: RunningServer) -> str:
         """Return why a server that is not up gets no traffic."""
         return self.check_details.why_down(service, server)
-
-    @property
-    def outliers(self) -> Mapping[str, Outliers]:
-        """The ejected servers of each service."""
-        return {service: Outliers(out=each.ejected) for service, each in self.weights.items()}
-
-    @property
-    def ramps(self) -> Mapping[str, Ramp]:
-        """The servers of each service whose slow start is not over."""
-        return {service: each.ramp for service, each in self.weights.items()}
 
     @property
     def decided(self) -> Decision:
