@@ -22,6 +22,7 @@ from tests.support.certificate import Certificate
 from tools.markdown import Page
 
 PAGE = Page(TREE / "docs" / "tasks.md")
+DEPLOYS = Page(TREE / "docs" / "deploys.md")
 INSTALLATION = Page(TREE / "docs" / "install.md")
 AVAILABILITY = Page(TREE / "docs" / "high-availability.md")
 SETTINGS = "etc/rosterd/rosterd.toml"
@@ -67,7 +68,7 @@ def until_in_force(balancer: Machine) -> None:
 
 
 def test_node_is_drained_and_made_ready(served: Served) -> None:
-    drain, explain, ready = shown("take-a-node-out-for-a-while").splitlines()
+    drain, explain, ready = shown("take-a-node-out-for-a-while", page=DEPLOYS).splitlines()
     with stopwatch("drain, and back"):
         served.balancer.succeed(drain)
         until(lambda: answers(served.balancer) == {"web2"}, "drained node")
@@ -133,7 +134,7 @@ def test_web_node_is_added_and_removed(served: Served) -> None:
         web.succeed(served.line)
         until(lambda: "web3" in answers(served.balancer), "answer of the new web node")
     with stopwatch("leave"):
-        web.succeed(shown("take-a-node-out-for-good"))
+        web.succeed(shown("take-a-node-out-for-good", page=DEPLOYS))
     assert answers(served.balancer) == {"web1", "web2"}
 
 

@@ -52,7 +52,7 @@ FLOWS: Final[Mapping[str, Flow]] = {
     "start": Flow(Start.NOTHING, ("docs/start.md",)),
     "lab": Flow(Start.NOTHING, ("docs/lab.md",)),
     "template": Flow(Start.INSTALLED, ("docs/template.md",)),
-    "tasks": Flow(Start.INSTALLED, ("docs/tasks.md", "docs/from-haproxy.md")),
+    "tasks": Flow(Start.INSTALLED, ("docs/deploys.md", "docs/tasks.md", "docs/from-haproxy.md")),
     "examples": Flow(
         Start.NOTHING, ("examples/README.md", *(f"examples/{example}/README.md" for example in _EXAMPLES))
     ),
@@ -70,6 +70,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         'PATH="$PWD/.programs/haproxy-3.4/bin:$PATH" make test T=tests/contract',
     ),
     "signs in on other machines; tests/integration/test_drain.py rolls with another command": (
+        "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",
     ),
     "takes most of an hour; tests/integration/test_bench.py runs each of its parts once": (

@@ -166,6 +166,7 @@ class TestStatus:
             "quarantined": [
                 {"name": "bad", "address": "10.0.0.1", "reason": "tag port 'x' is not a number from 1 to 65535"}
             ],
+            "stray_states": [],
             "unmatched": {"total": 0, "members": []},
             "page": {"total": 2, "next": None},
             "certificates": {
