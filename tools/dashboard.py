@@ -63,7 +63,7 @@ PANELS: Final = (
         "Changes of members",
         {
             "{{transition}}": "sum by (transition) "
-            "(rate(rosterd_member_changes_total{instance=~'$instance'}[$__rate_interval]))"
+            "(rate(rosterd_member_changes_total{instance=~'$instance',transition!='lost'}[$__rate_interval]))"
         },
         unit="cps",
     ),

@@ -9,6 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from rosterd import __version__
 from tests.compat.releases import FIRST, PRESENT, RUNTIME_PORT, ShippedBalancer
 from tests.support.balancer import ADMIN_PORT, PROGRAM
+from tests.support.certificate import Certificate
 
 TOO_OLD = 7
 
@@ -36,6 +37,21 @@ def served(balancer):
     }
 
 
+def serve_https(balancer, folder):
+    """Turn HTTPS on, and return a function that sends a request to it."""
+    certificate = Certificate.make(balancer.directory, "site.example", balancer.address)
+    (folder / "site.pem").write_text(certificate.bundle)
+    keys = {"CERTIFICATES": str(folder), "BIND": f"{balancer.address}:8443", "REDIRECT": "false"}
+    balancer.daemon.environ |= {f"ROSTERD_TLS__{key}": value for key, value in keys.items()}
+
+    def status():
+        context = certificate.client_context()
+        with urllib.request.urlopen(f"https://{balancer.address}:8443/", timeout=30, context=context) as response:
+            return response.status
+
+    return status
+
+
 def check_new_commands(balancer, commit, node):
     """The commands that an upgrade needs work with the old daemon; the others may name the version that they need."""
     assert balancer.command(PRESENT, "plan").stdout.startswith(("nothing", "reload"))
@@ -43,6 +59,9 @@ def check_new_commands(balancer, commit, node):
     assert node.name in balancer.succeed(PRESENT, "members")
     assert "daemon 0.1.0" in balancer.succeed(PRESENT, "version", "--running")
     balancer.succeed(PRESENT, "events")
+    for state in ("drain", "ready"):
+        balancer.succeed(PRESENT, state, node.name, "--timeout", "30")
+    balancer.wait_served(node)
     for arguments in [("status",), ("top", "-n", "1"), ("explain", node.name), ("balancers",)]:
         done = balancer.command(PRESENT, *arguments)
         is_refused = done.returncode == TOO_OLD and f"needs version {__version__}" in done.stderr
@@ -83,10 +102,11 @@ def check_recording(balancer, writer, reader):
     assert json.loads(done.stdout)["decisions"] == recording.count("\n") - 1 > 2
 
 
-def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path, commit, release):
-    with ShippedBalancer(tmp_path, release) as balancer:
+def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path_factory, commit, release):
+    with ShippedBalancer(tmp_path_factory.mktemp("b"), release) as balancer:
+        https = serve_https(balancer, tmp_path_factory.mktemp("tls")) if commit != FIRST else None
         balancer.start()
-        nodes = [balancer.add_web() for _ in range(3)]
+        nodes = [balancer.add_node(release) for _ in range(3)]
         balancer.wait_served(*nodes)
         manual = nodes.pop()
         balancer.haproxy.ask(f"set server nodes/{manual.name} state maint")
@@ -100,6 +120,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             assert balancer.running_server(manual.name).state.value == "maint"
             assert not balancer.daemon.status()["blueprint"]["error"]
             balancer.until(lambda: balancer.accepts(RUNTIME_PORT), "the runtime port")
+            assert https is None or https() == 200
 
         with balancer.traffic(rate=50) as load:
             balancer.succeed(PRESENT, "check")

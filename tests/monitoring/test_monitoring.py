@@ -48,6 +48,7 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         made.wait_served(stays, goes)
         made.remove(goes)
         made.get()
+        made.until(lambda: "rosterd_retries_total" in names(scraped(made)), "the first figures of traffic")
         yield made
 
 

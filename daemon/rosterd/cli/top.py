@@ -71,8 +71,6 @@ def first_servers(admin: AdminAddress) -> Mapping[str, Any]:
         DaemonUnreachable: the daemon does not answer.
     """
     unhealthy = ask(admin, f"/v1/status?state=unhealthy&limit={MAX_ROWS}")
-    if "page" not in unhealthy:
-        return unhealthy  # an older daemon, which answers with all servers
     return with_others(unhealthy, ask(admin, f"/v1/status?state=up&limit={MAX_ROWS}"))
 
 

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 
 import pytest
@@ -46,14 +45,11 @@ def test_help_shows_no_type_after_a_flag(program: Typer) -> None:
     assert "bool" not in text
 
 
-def test_old_name_of_the_command_wait_is_an_error_with_the_new_name() -> None:
-    """`rosterd ready` sets a node's state, so the name was ambiguous."""
-    result = CliRunner().invoke(app, ["ready"])
-
-    assert result.exit_code == 2
-    # Typer may draw a coloured box around the error.
-    shown = " ".join(re.sub(r"\x1b\[[0-9;]*m|│", "", result.output).split())
-    assert "python -m compose wait" in shown
+def test_old_name_of_the_command_wait_works_with_a_warning() -> None:
+    old, new = (CliRunner().invoke(app, [name, "--cluster", "absent"]) for name in ("ready", "wait"))
+    assert "no cluster" in str(new.exception)
+    assert str(old.exception) == str(new.exception)
+    assert "python -m compose wait" in old.stderr
 
 
 @pytest.mark.parametrize("tag", ["weight", "=10", ""])
