@@ -39,14 +39,18 @@ http {
 
 @dataclass(frozen=True)
 class Application:
-    """`command` serves `page` to clients that send `host`; a burst of work requests `work`."""
+    """`command` serves `page` to clients that send `host`; a burst of work requests `work`.
+
+    `rate` must not overload a server on a busy machine. An overloaded uvicorn closes keep-alive connections that have
+    an unread request, and then chance decides which balancer loses more.
+    """
 
     name: str
     command: str
     page: str = "/"
     work: str = "/"
     host: str = "shop.example.org"
-    rate: int = 50
+    rate: int = 25
     nginx_directives: str | None = None
 
 
@@ -55,9 +59,9 @@ _DJANGO = _GUNICORN + " mysite.wsgi"
 _LOGIN = "/admin/login/"
 
 # A new project accepts only local host names. Its pages cost much more CPU time than the others.
-DJANGO = Application("django", _DJANGO, host="localhost", work=_LOGIN, rate=20)
+DJANGO = Application("django", _DJANGO, host="localhost", work=_LOGIN, rate=10)
 DJANGO_PRODUCTION = Application(
-    "django-production", _DJANGO + " --env DJANGO_SETTINGS_MODULE=django_production", _LOGIN, _LOGIN, rate=20
+    "django-production", _DJANGO + " --env DJANGO_SETTINGS_MODULE=django_production", _LOGIN, _LOGIN, rate=10
 )
 DJANGO_HTTPS = Application("django-https", _DJANGO + " --env DJANGO_SETTINGS_MODULE=django_https", _LOGIN)
 FLASK = Application("flask", _GUNICORN + " flask_site:app", work="/work/0.1")

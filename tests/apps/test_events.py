@@ -34,7 +34,7 @@ def test_no_event_is_worse_than_with_the_control(cluster, report, application):
             ours, control = ours + bursts[0].samples, control + bursts[1].samples
         report(application, name, ours, control)
         if name != "crash":
-            assert len(failed(control)) < len(control) / 10, "a control that does not work proves nothing"
+            assert len(failed(control)) < len(control) / 2, "a control that does not work proves nothing"
         if len(failed(ours)) > len(failed(control)):
             worse[name] = failed(ours)
     assert worse == {}

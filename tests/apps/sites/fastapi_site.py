@@ -6,7 +6,7 @@ app = FastAPI()
 
 
 @app.get("/")
-def home():
+async def home():
     return {"Hello": "World"}
 
 
