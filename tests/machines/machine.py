@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 BOOT_S = 120.0
 COMMAND_S = 600.0
 STOP_S = 60.0
+PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOT_HERE = ("console-getty.service", "systemd-modules-load.service", "systemd-networkd-wait-online.service")
 """Units that need a console, a kernel or a network daemon, which the machine does not have."""
 
@@ -168,7 +169,7 @@ class Machine:
         enter = ["env", "--ignore-signal=INT", "nsenter", f"--target={self._pid}"]
         enter += ["--mount", "--pid", "--uts", "--ipc", "--cgroup", *net]
         # Tests that run in the background ignore Ctrl-C, and so would the command.
-        environ = ["env", "-i", "--default-signal", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"]
+        environ = ["env", "-i", "--default-signal", f"PATH={PATH}", "HOME=/root", "LANG=C.UTF-8"]
         return [*enter, "--root", "--wd", *environ, "bash", "-c", command]
 
     def _enter(self, net: list[str], command: str, typed: str) -> Done:

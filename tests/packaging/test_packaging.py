@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import email
 import os
+import re
 import shutil
 import subprocess
 import sys
+import textwrap
+import tomllib
 import zipfile
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +19,8 @@ import msgpack
 import pytest
 
 from rosterd import __version__
+from rosterd.cli.balancer_setup import DROP_IN
+from rosterd.cli.wheel_install import is_usable_by_services
 from rosterd.errors import SetupRefused
 from tests.support.packages import TREE, built_sdist, built_wheel, copied_tree, unpacked
 from tools.dist import build_rosterd, build_sdist, build_serf_rpc
@@ -31,6 +36,7 @@ SHARED: Final = {
     "rosterd/keepalived-check": "haproxy/standalone/keepalived-check",
     "rosterd/keepalived.conf": "haproxy/standalone/keepalived.conf",
     "rosterd/log_relay.py": "haproxy/node/log_relay.py",
+    "rosterd/rosterd-agent.service": "haproxy/standalone/rosterd-agent.service",
     "rosterd/rosterd.service": "haproxy/standalone/rosterd.service",
     "rosterd/rosterd.toml": "haproxy/rosterd.toml",
     "rosterd/serf.json": "haproxy/standalone/serf.json",
@@ -38,6 +44,8 @@ SHARED: Final = {
     "rosterd/state_handler.py": "haproxy/node/state_handler.py",
     "rosterd/supervisord.conf": "haproxy/standalone/supervisord.conf",
     "rosterd/tmpfiles.conf": "haproxy/standalone/tmpfiles.conf",
+    "rosterd/node/haproxy/__init__.py": "haproxy/__init__.py",
+    **{f"rosterd/node/haproxy/node/{one.name}": f"haproxy/node/{one.name}" for one in TREE.glob("haproxy/node/*.py")},
 }
 """The files besides the packages, with their places in the tree."""
 
@@ -220,9 +228,31 @@ def test_pipx_installs_command_and_manual_page(with_pipx: Path) -> None:
     assert page.read_bytes() == (TREE / "docs" / "man" / "rosterd.1").read_bytes()
 
 
-def test_init_without_the_debian_packages_is_an_error_that_names_them(with_pipx: Path) -> None:
-    """The error also has the folder with the files for an installation by hand."""
+def test_init_from_a_wheel_writes_settings_and_an_agent_unit_that_works(with_pipx: Path, tmp_path: Path) -> None:
+    """tests/machines/test_wheel.py starts them under systemd, and sends requests."""
+    command = [with_pipx / "bin" / "rosterd", "init", "--dry-run", "--http-port=8080", "--address=10.0.0.1"]
+    shown = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=RUN_S, check=True).stdout
+    files = {path: textwrap.dedent(text) for path, text in re.findall(r"(?m)^(/\S+):\n((?:    .*\n)+)", shown)}
+    assert files["/etc/rosterd/haproxy.cfg.j2"] == (TREE / "haproxy/haproxy.cfg.j2").read_text(encoding="utf-8")
+    assert "NODE_ADDRESS=10.0.0.1\n" in files["/etc/rosterd-node/agent.env"]
+    assert {"/usr/local/lib/systemd/system/rosterd.service", f"/{DROP_IN}"} <= files.keys()
+    settings = tomllib.loads(files["/etc/rosterd/rosterd.toml"])
+    assert settings["proxy"]["http_bind"] == ":8080"
+    unit = files["/usr/local/lib/systemd/system/rosterd-agent.service"]
+    assert f"SERF_RPC_AUTH_FILE={settings['serf']['auth_key_file']}\n" in unit
+    keys = dict(re.findall(r"(?m)^(\w+)=(.*)$", unit))
+    assert keys["WorkingDirectory"].startswith(str(with_pipx))
+    # Without its environment file, the agent's launcher gets as far as checking its settings.
+    agent = subprocess.run(
+        keys["ExecStart"].split(), cwd=keys["WorkingDirectory"], env={}, capture_output=True, text=True, check=False
+    )
+    assert "NODE: missing" in agent.stderr
+
+
+def test_init_refuses_an_installation_that_services_cannot_read(with_pipx: Path) -> None:
+    """Pipx's default, the home directory, is as private as this temporary one."""
+    assert not is_usable_by_services(with_pipx)
+    assert is_usable_by_services(Path("/usr/bin"))
     done = subprocess.run([with_pipx / "bin" / "rosterd", "init"], capture_output=True, text=True, check=False)
     assert done.returncode == SetupRefused.exit_code
-    assert "apt install ./rosterd_*.deb ./rosterd-node_*.deb" in done.stderr
-    assert (Path(done.stderr.split()[-1]) / "rosterd.toml").exists()
+    assert ("PIPX_HOME=/opt/pipx" if os.geteuid() == 0 else "run it as root") in done.stderr

@@ -1,0 +1,71 @@
+"""The documented commands on bare machines: a balancer from the wheel, and a web node from a git URL."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.machines.cluster import Cluster, answers, traffic, until
+from tests.machines.conftest import CHOSEN
+from tests.machines.host import obstacle
+from tests.support.documented import commands_in
+from tests.support.packages import TREE, built_wheel, copied_tree
+from tools.deb import PLATFORMS
+from tools.markdown import Page
+
+OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/locked"
+STATE = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f; getent passwd rosterd"
+
+
+def documented(page, anchor):
+    blocks = [block for block in Page(TREE / "docs" / page).blocks if block.anchor == anchor]
+    return [command.text for block in blocks for command in commands_in(block, page)]
+
+
+def download_dependencies(machine, folder):
+    """The machines reach no package index, so they get the locked wheels in a folder."""
+    python = machine.succeed("python3 -c 'import sys; print(*sys.version_info[:2], sep=\".\")'").strip()
+    command = [sys.executable, "-m", "pip", "download", "--quiet", "--require-hashes", "--only-binary", ":all:"]
+    command += ["--no-deps", "--dest", folder, "--python-version", python]
+    command += [f"--platform={tag}_{os.uname().machine}" for tag in PLATFORMS]
+    command += [f"--requirement={TREE}/requirements/{name}.lock" for name in ("balancer", "build")]
+    subprocess.run(command, check=True, timeout=300)
+
+
+@pytest.mark.parametrize("distro", CHOSEN, ids=lambda distro: distro.suite)
+def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
+    if reason := obstacle():
+        pytest.skip(reason)
+    apt, pipx, init = documented("install.md", "from-a-wheel-or-a-git-url")
+    with Cluster(distro, []) as cluster:
+        balancer, web = cluster.machine("lb1"), cluster.web_server("web1")
+        download_dependencies(balancer, tmp_path / "locked")
+        for machine, command in ((balancer, apt), (web, "apt install serf pipx git")):
+            shutil.copytree(tmp_path / "locked", machine.root / "srv/locked")
+            machine.apt("update")
+            machine.apt(f"--no-install-recommends {command.removeprefix('apt ')}")
+        shutil.copy(built_wheel(copied_tree(tmp_path / "tree"), tmp_path / "wheel"), balancer.root / "srv")
+        balancer.succeed(f"{OFFLINE} {pipx}")
+
+        nothing = balancer.run(STATE).output
+        assert "port 7373 is taken" in balancer.run(f"{init} --http-port 7373").output
+        assert balancer.run(STATE).output == nothing
+        line = balancer.succeed(f"umask 077; {init}").strip().splitlines()[-1]
+
+        copied_tree(web.root / "srv/repository")
+        web.succeed("cd /srv/repository && git init && git add . && git -c user.name=a -c user.email=a@b commit -qm a")
+        web.succeed(f"{OFFLINE} {pipx.replace('./rosterd-*.whl', 'git+file://localhost/srv/repository')}")
+        web.succeed(line)
+        until(lambda: answers(balancer) == {"web1"}, "answer of the web node")
+        balancer.succeed("rosterd status && rosterd ready web1")
+
+        balancer.succeed("echo '# mine' >> /etc/rosterd/rosterd.toml")
+        with traffic(cluster, balancer):
+            balancer.succeed(f"{OFFLINE} {pipx} --force && rosterd check && {init} && systemctl restart rosterd")
+        assert balancer.succeed("tail -1 /etc/rosterd/rosterd.toml") == "# mine\n"
+
+        for command in documented("install-by-hand.md", "removing-it"):
+            balancer.succeed(command)
+        assert "rosterd" not in balancer.run(f"({STATE}; ls /usr/local/bin) 2>/dev/null").output
