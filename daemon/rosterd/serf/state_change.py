@@ -51,7 +51,8 @@ LATE_S: Final = 1.0
 """The time after which the tag of a node that has got the query is late: gossip takes 0.2 s, or misses the agent."""
 
 READ_INTERVAL_S: Final = 0.05
-"""Interval at which the member table is read; longer if one read takes longer."""
+MAX_READ_INTERVAL_S: Final = 1.0
+"""Interval at which the member table is read; longer, up to the maximum, if one read takes longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +226,7 @@ class StateChange:
     def _take_members(self, members: Members, now: float) -> None:
         began = now if self._reading_since is None else self._reading_since
         self._reading_since = None
-        self._read_due = now + max(READ_INTERVAL_S, now - began)
+        self._read_due = now + min(max(READ_INTERVAL_S, now - began), MAX_READ_INTERVAL_S)
         names = {asked.node.name.encode() for asked in self._open()}
         meant = [record_of(row) for row in members.records if row.raw_name in names]
         present = {node.name: node for node in nodes_of(meant)}
