@@ -11,13 +11,14 @@ from contextlib import asynccontextmanager
 import pytest
 
 from compose.local.cluster import LocalCluster
-from compose.local.commands import CommandResult
+from compose.local.commands import CommandResult, rosterd_command, run
 from compose.traffic.haproxy_view import HAProxyUnreadableError, read_servers
 from compose.traffic.load import Load, LoadPlan, failures
 from compose.waiting import ask_until, wait_until
 
 NODES = 10
 WITHIN_S = 180.0
+ROLL_WITHIN_S = 400.0
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +63,8 @@ async def clients(cluster: LocalCluster) -> AsyncIterator[None]:
 
 async def roll(cluster: LocalCluster, *arguments: str) -> CommandResult:
     """Run the command, and print its report."""
-    done = await cluster.rosterd(cluster.node("balancer"), "roll", *arguments)
+    environ = cluster.node_environment(cluster.node("balancer"))
+    done = await run(rosterd_command("roll", *arguments), environ, ROLL_WITHIN_S)
     sys.stdout.write(done.stderr)
     return done
 
