@@ -83,8 +83,8 @@ PanicRatio = Annotated[
         ge=0,
         le=1,
         description="When less than this part of the servers pass their health checks, such as 0.5, the checks are "
-        "ignored (panic mode): all servers whose members are alive take traffic, unless they accept no connection. 0 "
-        "disables this",
+        "ignored (panic mode): all servers take traffic, unless they accept no connection or have never passed a "
+        "check. 0 disables this",
     ),
 ]
 
@@ -109,9 +109,9 @@ ErrorLimit = Annotated[
     Field(
         ge=0,
         le=1,
-        description="When at least this part of a server's responses, such as 0.2, and at least 5 of them are errors "
-        "(5xx), the server gets next to no traffic for 10 s. The time doubles, up to 300 s, each time that this "
-        "happens again soon. 0 disables this",
+        description="When at least this part of a server's requests, such as 0.2, and at least 5 of them get a 5xx "
+        "response or none, and its peers clearly do better, the server gets next to no traffic for 10 s. The time "
+        "doubles, up to 300 s, each time that this happens again soon. 0 disables this",
     ),
     AfterValidator(_refuse_without_responses),
 ]

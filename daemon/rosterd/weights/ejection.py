@@ -41,6 +41,9 @@ class Sample(NamedTuple):
         return self.errors / self.total if self.total else 0.0
 
 
+_NO_SAMPLE: Final = Sample(0, 0)
+
+
 class Counters(NamedTuple):
     """HAProxy's counters of one server."""
 
@@ -86,6 +89,9 @@ class Outliers:
     """Present and recent ejections."""
     out: Mapping[str, Ejection] = field(default_factory=dict)
     """Present ejections."""
+    stand_ins: Sample = _NO_SAMPLE
+    """How the other servers did during the last ejection, for a server whose peers usually get no traffic."""
+    stand_ins_at: float = 0.0
 
 
 def outliers_after(
@@ -101,28 +107,32 @@ def outliers_after(
         name: each.since(window[name]) for name, each in counters.items() if each != window[name] and name not in out
     }
     total, errors = sum(each.total for each in samples.values()), sum(each.errors for each in samples.values())
+    stand_ins, stand_ins_at = (Sample(total, errors), now) if out and total else (last.stand_ins, last.stand_ins_at)
+    if now > stand_ins_at + MAX_S:
+        stand_ins = _NO_SAMPLE
     bad = [
         name
         for name, each in samples.items()
         if each.errors >= MIN_ERRORS
         and each.ratio >= error_limit
-        and _stands_out(each, Sample(total - each.total, errors - each.errors))
+        and _stands_out(each, Sample(total - each.total, errors - each.errors), stand_ins)
     ]
     room = max(0, max_out(len(counters), max_ejected_ratio) - len(out))
     for name in sorted(bad, key=lambda name: (-samples[name].ratio, name))[:room]:
         lasts_s = min(MAX_S, 2 * ejections[name].lasts_s) if name in ejections else FIRST_S
         ejections[name] = out[name] = Ejection(lasts_s, now + lasts_s, samples[name].ratio)
     if now >= last.window_at + WINDOW_S:
-        return Outliers(counters, now, ejections, out)
-    return Outliers(window | {name: counters[name] for name in out}, last.window_at, ejections, out)
+        return Outliers(counters, now, ejections, out, stand_ins, stand_ins_at)
+    window |= {name: counters[name] for name in out}
+    return Outliers(window, last.window_at, ejections, out, stand_ins, stand_ins_at)
 
 
-def _stands_out(server: Sample, peers: Sample) -> bool:
+def _stands_out(server: Sample, peers: Sample, stand_ins: Sample) -> bool:
     """Return whether chance does not explain the server's errors, by a two-proportion z-test."""
+    if peers.total < MIN_PEER_TRAFFIC * server.total:
+        return server.ratio >= MIN_FACTOR * stand_ins.ratio
     if server.ratio < MIN_FACTOR * peers.ratio:
         return False
-    if peers.total < MIN_PEER_TRAFFIC * server.total:
-        return True
     pooled = (server.errors + peers.errors) / (server.total + peers.total)
     standard_error = sqrt(pooled * (1 - pooled) * (1 / server.total + 1 / peers.total))
     return server.ratio - peers.ratio >= MIN_DEVIATIONS * standard_error

@@ -97,9 +97,18 @@ def test_server_that_is_worse_than_its_failing_peers_is_ejected() -> None:
     assert Service().runs(3, a=30, b=8, c=8) == "a"
 
 
-def test_server_whose_peers_are_on_standby_is_judged_by_the_limit() -> None:
-    first = outliers_after(Outliers(), dict.fromkeys("ab", Counters()), 0.2, 0.3, 0.0)
-    assert outliers_after(first, {"a": Counters(30, 30, 10), "b": Counters()}, 0.2, 0.3, 1.0).out.keys() == {"a"}
+@pytest.mark.parametrize(("errors_of_peer", "seconds_out"), [(15, 10), (0, 56)])
+def test_server_whose_peer_is_on_standby_is_compared_with_it_once_that_has_stood_in(
+    errors_of_peer: int, seconds_out: int
+) -> None:
+    totals, outliers, out = dict.fromkeys("ab", Counters()), Outliers(), 0
+    for now in range(60):
+        name, errors = ("b", errors_of_peer) if outliers.out else ("a", 15)
+        last = totals[name]
+        totals = {**totals, name: Counters(last.sent + 30, last.sent + 30, last.status_5xx + errors)}
+        outliers = outliers_after(outliers, totals, 0.2, 0.3, now)
+        out += "a" in outliers.out
+    assert out == pytest.approx(seconds_out, abs=1)
 
 
 @pytest.mark.parametrize(("servers", "share", "expected"), [(1, 1.0, 0), (2, 0.1, 1), (10, 0.3, 3), (10, 1.0, 9)])
