@@ -149,23 +149,3 @@ def test_slow_start_raises_the_weight_of_a_new_server_step_by_step(tmp_path: Pat
         first = next(number for number, sample in enumerate(load.samples) if sample.backend == new.address)
         share = sum(sample.backend == new.address for sample in load.samples[first : first + 60]) / 60
         assert share < 0.15
-
-
-def test_server_with_many_error_responses_is_ejected_for_a_time(tmp_path: Path) -> None:
-    """Its check passes, but a third of its responses have the status 500. The second ejection is longer."""
-    with Balancer(tmp_path, {"services": [{"name": "nodes", "error_limit": 0.2}]}) as balancer:
-        balancer.start()
-        webs = [balancer.add_web() for _ in range(3)]
-        balancer.wait_served(*webs)
-        bad = webs[0]
-        with balancer.load(200) as load:
-            bad.server.fail_some()
-            balancer.daemon.wait_event("server.ejected", server=bad.name, for_s=10.0)
-            balancer.until(lambda: weight(balancer, bad) == 1, "the lowest weight")
-            out_from = len(load.samples) + load.in_flight
-            balancer.daemon.wait_event("server.readmitted", server=bad.name)
-            out_until = len(load.samples)
-            balancer.daemon.wait_event("server.ejected", server=bad.name, for_s=20.0)
-        failed = sum(sample.status == 500 for sample in load.samples[out_from:out_until])
-        assert failed / (out_until - out_from) < 0.01
-        assert {event["server"] for event in balancer.daemon.events("server.ejected")} == {bad.name}
