@@ -9,7 +9,8 @@ from pathlib import Path
 from rosterd.model import RunningServer
 from tests.support.balancer import Balancer, WebNode
 
-ZONES = {"services": [{"name": "nodes", "prefer": "zone"}]}
+ZONES = {"services": [{"name": "nodes", "prefer": "zone", "retries": 30}]}
+"""One request may have to find every server of the zone down."""
 
 
 def start_in(balancer: Balancer, zone: str) -> None:
@@ -59,12 +60,16 @@ def test_no_request_fails_when_the_preferred_zone_fails(tmp_path: Path) -> None:
 
 def test_traffic_spills_over_to_zones_in_the_order_of_the_settings(tmp_path: Path) -> None:
     """The last zone gets more than a trace of the traffic only after a server of the second zone has failed too."""
-    service = {"name": "nodes", "prefer": "zone", "spill_priority": ["eu-2", "us-1"]}
+    service = {"name": "nodes", "prefer": "zone", "spill_priority": ["eu-2", "us-1"], "retries": 30}
     with Balancer(tmp_path, {"services": [service]}) as balancer:
         start_in(balancer, "eu-1")
         own, near, far = ([balancer.add_web(zone=zone) for _ in range(2)] for zone in ("eu-1", "eu-2", "us-1"))
-        balancer.wait_served(*own, *near, *far)
-        balancer.until(lambda: [weight(balancer, web) for web in (*near, *far)] == [1] * 4, "a trace for other zones")
+        balancer.wait_served(*own)
+        balancer.until(lambda: sum(each.up and each.checked for each in servers_of(balancer)) == 6, "all servers")
+        balancer.until(
+            lambda: [sum(weight(balancer, web) for web in zone) for zone in (near, far)] == [2, 1],
+            "weight 1 for as many servers as 1 % of the requests allows, the nearest first",
+        )
         with balancer.traffic(200) as load:
             for web in own:
                 web.crash()
