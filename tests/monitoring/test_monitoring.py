@@ -40,7 +40,7 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         bundle = Certificate.make(directory, "site.example", made.address).bundle
         (folder / "site.pem").write_text(bundle, encoding="ascii")
         made.settings["tls"] = {"certificates": str(folder), "bind": f"{made.address}:8443", "redirect": False}
-        made.settings["services"] = [{"name": "nodes", "prefer": "zone"}]
+        made.settings["services"] = [{"name": "nodes", "prefer": "zone", "wait_for_server_s": 5}]
         made.write_settings()
         made.start()
         made.agent.set_tags(role="balancer", zone="eu-1")
@@ -48,7 +48,7 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         made.wait_served(stays, goes)
         made.remove(goes)
         made.get()
-        made.until(lambda: "rosterd_retries_total" in names(scraped(made)), "the first figures of traffic")
+        made.until(lambda: "rosterd_requests_waiting" in names(scraped(made)), "the first figures of traffic")
         yield made
 
 

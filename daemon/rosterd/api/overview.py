@@ -14,6 +14,7 @@ from rosterd.api.wording import state_of
 from rosterd.members.balancers import ROLE as BALANCER_ROLE
 from rosterd.members.matching import Matching
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
+from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings
@@ -143,6 +144,8 @@ def _member_labels(services: tuple[str, ...], *states: str) -> Labels:
 
 
 def _server_labels(server: Server | None, seen: RunningServer | None, hold: Held | None) -> Labels:
+    if seen is not None and seen.name == WAIT_SERVER:
+        return frozenset()
     is_up = None if seen is None or seen.is_untried else seen.up
     return _labels(
         None if server is None else (server.state, hold is not None),
