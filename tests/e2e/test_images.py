@@ -25,13 +25,13 @@ def documented(beginning: str) -> str:
 
 
 async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster, tmp_path: Path) -> None:
-    """The three lines of the page make an image, and its container joins, serves, and leaves gracefully."""
+    """The three lines of the page make an image, and its container joins, serves, logs without a collector, and leaves."""
     context = tmp_path / "my-shop"
     context.mkdir()
     (context / "Dockerfile").write_text(documented("FROM rosterd/node"), encoding="utf-8")
     (context / "index.html").write_text("my shop", encoding="utf-8")
     build, run = documented("docker build -t my-shop").splitlines()
-    await cluster.up("ha", "logs", webapps=0)
+    await cluster.up("ha", webapps=0)
     await cluster.engine.run([*shlex.split(build)[:-1], str(context)])
     command = run.replace(f"{DOCUMENTED_PROJECT}_", f"{cluster.engine.project}_")
     container = (await cluster.engine.run(shlex.split(command))).strip()
@@ -44,9 +44,14 @@ async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster
             return False
 
         await ask_until(is_served, UP_WITHIN_S, "the balancer to serve the app")
+        authorities = "import ssl; assert ssl.create_default_context().get_ca_certs()"
+        await cluster.engine.run(cluster.engine.docker("exec", container, "python3", "-c", authorities))
         await cluster.engine.run(cluster.engine.docker("stop", "--time", "60", container))
         ended = await cluster.engine.run(cluster.engine.docker("inspect", "--format", "{{.State.ExitCode}}", container))
         assert ended.strip() == "0"
+        output = await cluster.engine.run(cluster.engine.docker("logs", container))
+        assert "spawned: 'app'" in output
+        assert "rsyslogd" not in output
     finally:
         await cluster.engine.run(cluster.engine.docker("rm", "--force", "--volumes", container))
 

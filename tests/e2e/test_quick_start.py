@@ -64,11 +64,14 @@ async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart,
         assert await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept) == started_at
     assert failed(responses) == []
 
-    async def only_running_containers_are_members() -> bool:
-        members = await shop.compose("exec", "-T", "balancer", "rosterd", "members")
-        return re.findall(r"^(\S+app\S+) +\S+ +(?:alive|failed) ", members, re.MULTILINE) == [first, third]
+    # A killed container cannot leave. Without the registrar's announcement its member would be `failed`.
+    await shop.run("docker", "kill", first)
 
-    await until(only_running_containers_are_members, "the stopped containers to have left")
+    async def has_left() -> bool:
+        members = await shop.compose("exec", "-T", "balancer", "rosterd", "members")
+        return set(re.findall(rf"^{first} +\S+ +(\w+) ", members, re.MULTILINE)) == {"left"}
+
+    await until(has_left, "the killed container to have left")
     output = await logs(shop, "balancer")
     assert "Encrypted: true" in output
     assert '"GET / HTTP/1.1"' in output
