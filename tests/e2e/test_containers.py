@@ -61,8 +61,10 @@ async def leftovers(cluster: ContainerCluster) -> list[str]:
 async def test_no_request_fails_when_web_containers_are_stopped_killed_or_restarted(cluster: ContainerCluster) -> None:
     """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again.
 
-    A paused container is tested at the end.
+    A paused container is tested at the end, which needs a shorter timeout of the check than the default.
     """
+    with cluster.template.with_name("rosterd.toml").open("a", encoding="utf-8") as settings:
+        settings.write("check = { timeout_s = 1 }\n")
     await cluster.up("ha", "webapp", webapps=4)
     stopped, killed, restarted, paused = await until_served(cluster, 4)
     async with load_of(cluster) as load:

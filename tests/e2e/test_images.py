@@ -25,7 +25,7 @@ def documented(beginning: str) -> str:
 
 
 async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster, tmp_path: Path) -> None:
-    """The three lines of the page make an image, and its container joins, serves, logs without a collector, and leaves."""
+    """The three lines of the page make an image; its container serves, logs without a collector, and leaves."""
     context = tmp_path / "my-shop"
     context.mkdir()
     (context / "Dockerfile").write_text(documented("FROM rosterd/node"), encoding="utf-8")
