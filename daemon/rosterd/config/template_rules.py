@@ -124,10 +124,10 @@ def broken_rules(
 
 def _trailing_whitespace(template: Template) -> Iterator[str]:
     """Yield the invisible cause of many broken rules: Jinja drops a line break only directly after a tag."""
-    for file in (template, *template.parts):
-        if found := re.search(r"(?m)(?<![+-])%\}[ \t]+$", file.source):
-            line = file.source.count("\n", 0, found.start()) + 1
-            yield f"{file.label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
+    for label, source in ((template.label, template.source), *((part.label, part.source) for part in template.parts)):
+        if found := re.search(r"(?m)(?<![+-])%\}[ \t]+$", source):
+            line = source.count("\n", 0, found.start()) + 1
+            yield f"{label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
 
 
 def _samples_of(services: Iterable[ServiceSettings]) -> Mapping[str, tuple[Server, ...]]:
