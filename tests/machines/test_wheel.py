@@ -15,7 +15,8 @@ from tests.support.packages import TREE, built_wheel, copied_tree
 from tools.deb import PLATFORMS
 from tools.markdown import Page
 
-OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/locked"
+OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
+"""Debian's folder has the wheel of pip, which pipx installs for itself."""
 STATE = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f; getent passwd rosterd"
 
 
