@@ -19,7 +19,8 @@ ASK_STAT = "show stat -1 4 -1"
 @pytest.fixture
 def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
     """A running balancer."""
-    with Balancer(tmp_path_factory.mktemp("b"), {"reload": {"min_interval_s": 0.1}}) as made:
+    settings = {"reload": {"min_interval_s": 0.1}, "services": [{"name": "nodes", "check": {"timeout_s": 1}}]}
+    with Balancer(tmp_path_factory.mktemp("b"), settings) as made:
         made.start()
         yield made
 

@@ -362,11 +362,12 @@ async def test_post_is_sent_to_another_server_if_the_first_one_refuses_the_conne
         assert (answer.status, answer.headers["x-backend-ip"]) == (200, alive.address)
 
 
-async def test_no_request_fails_when_ten_servers_fail_at_once(
+async def test_no_request_fails_when_ten_servers_fail_at_once_and_nothing_is_replayed(
     balancer: Balancer, web_server: Callable[..., WebServer]
 ) -> None:
     """They have nearly all traffic, like a preferred zone. One failed connection is enough to set a server down."""
     balancer.services = (NODES.model_copy(update={"check": CheckSettings(interval_s=1.0, down_interval_s=60.0)}),)
+    balancer.proxy = balancer.proxy.model_copy(update={"retry_on": "none"})
     alive, address = web_server(), free_address()
     dead = [
         Server(f"dead-{n}", n, ip_address(address), free_port(address), 200, AdminState.READY) for n in range(2, 12)
@@ -386,7 +387,7 @@ async def test_request_of_a_client_that_left_goes_to_no_other_server(balancer: B
 
     async def answer_checks_alone(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
-        if head.startswith(b"HEAD "):
+        if b"rosterd-health-check" in head:
             writer.write(b"HTTP/1.0 200 OK\r\n\r\n")
         else:
             begun.put_nowait(head)

@@ -117,6 +117,7 @@ def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> s
         "hosts": list(service.hosts),
         "is_default": is_default,
         "match": dict(service.match),
+        "port": service.port,
         "balance": service.balance,
     }
 

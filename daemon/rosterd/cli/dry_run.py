@@ -31,7 +31,14 @@ from rosterd.config.blueprint import Blueprint, is_of_blueprint
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
-from rosterd.errors import ConfigFileError, ConfigRefused, MembersFileError, ProxyBinaryError
+from rosterd.errors import (
+    ConfigFileError,
+    ConfigRefused,
+    MembersFileError,
+    ProxyBinaryError,
+    RosterdError,
+    SettingsError,
+)
 from rosterd.members.balancers import ROLE
 from rosterd.members.table import EMPTY, Table, advance, inherit
 from rosterd.model import (
@@ -53,6 +60,7 @@ from rosterd.model import (
 )
 from rosterd.policy import Decision, Lines, View, answers_in, decide, inherited_lines
 from rosterd.policy.check_pace import paced
+from rosterd.policy.ports import Ports, moved_servers
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.answer_text import read_address
@@ -62,7 +70,7 @@ from rosterd.proxy.worker import observe
 from rosterd.reconcile.planning.next_plan import Planned, Situation, next_plan
 from rosterd.reconcile.planning.running_text import template_servers_of, text_on_disk
 from rosterd.reconcile.planning.runtime_step import Means
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings, Settings
 from rosterd.system.bounded_input import label_of, opened, read_all
 from rosterd.system.interfaces import read_addresses
 
@@ -108,6 +116,7 @@ async def _plan(
     blueprint.check_rules()
     table, view, status = _members(blueprint, members_file, answers)
     blueprint = _beside_others(blueprint, table, status)
+    _refuse_moved_servers(blueprint, table, status)
     _warn_of_removed_services(loaded, status)
     socket = HAProxySocket(loaded.proxy.runtime_socket, loaded.proxy.socket_timeout_s)
     running = await observe(socket, OBSERVE_WITH_SESSIONS)
@@ -127,6 +136,27 @@ async def _plan(
     answer = dry_run_answer(planned, refused, diff, certificates)
     show(answer)
     return 0 if answer["action"] == "nothing" else 1
+
+
+def check_against_daemon(blueprint: Blueprint) -> None:
+    """Raise `SettingsError` if a running daemon would reject these settings because of its members."""
+    try:
+        members, status = (wait() for wait in _asked(blueprint.settings, None))
+        records = records_in(members, blueprint.settings.admin.listen, lambda *_: None)
+    except RosterdError:  # without a daemon, only the files are checked
+        return
+    _refuse_moved_servers(blueprint, _table(EMPTY, records, blueprint.settings), status)
+
+
+def _refuse_moved_servers(blueprint: Blueprint, table: Table, status: Mapping[str, Any]) -> None:
+    routes = {each["name"]: each.get("routing") or {} for each in status.get("services", ())}
+    applied = (
+        ServiceSettings(name=name, match=routing["match"], port=routing["port"])
+        for name, routing in routes.items()
+        if "port" in routing
+    )
+    if moved := moved_servers(Ports(applied), blueprint.ports, table.members()):
+        raise SettingsError((moved,))
 
 
 def _beside_others(blueprint: Blueprint, table: Table, status: Mapping[str, Any]) -> Blueprint:

@@ -11,6 +11,7 @@ from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.troubles import OPEN_GOSSIP
 from rosterd.certificates.admission import Admission
 from rosterd.cli.certificate_check import certificate_warnings
+from rosterd.cli.dry_run import check_against_daemon
 from rosterd.cli.haproxy_check import check_texts
 from rosterd.cli.rendering import blueprint_of
 from rosterd.config.files import load_within
@@ -18,6 +19,7 @@ from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import SerfError
+from rosterd.policy.ports import ambiguous_ports
 from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.serf.rpc_call import gossip_encryption
 from rosterd.settings import Settings, ignored_variables
@@ -35,6 +37,8 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     certificates = asyncio.run(Admission().checked(loaded))
     warnings = [*certificate_warnings(loaded, certificates)]
     blueprint.check_rules()
+    check_against_daemon(blueprint)
+    warnings += ambiguous_ports(loaded.services)
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)

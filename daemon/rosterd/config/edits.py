@@ -30,6 +30,8 @@ from rosterd.config.rollout import Rollout
 from rosterd.config.settling import FileChange, Looks, Settling
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
+from rosterd.members.table import EMPTY, Table
+from rosterd.policy.ports import moved_servers
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.file_stamp import stamp_of
@@ -141,7 +143,7 @@ class Edits:
             self._found = found
         return found is not None
 
-    def take(self) -> bool:
+    def take(self, table: Table = EMPTY) -> bool:
         """Make a candidate of the contents of the files; False if they are not new, or were refused."""
         found, self._found = self._found, None
         if found is None:
@@ -155,6 +157,9 @@ class Edits:
             return False
         if found in (newest, self.rollout.rejected):
             self.rollout.confirm(found)
+            return False
+        if moved := moved_servers(self.rollout.last_good_or_candidate.ports, found.ports, table.members()):
+            self._refuse(moved, KEPT)
             return False
         self._propose(found)
         return True

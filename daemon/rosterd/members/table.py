@@ -14,12 +14,13 @@ Pure. `advance` takes the table, the newest reply and the time, and returns the 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from rosterd.escaping import shown_name
 from rosterd.members.validation import NO_RULES, TaggedService, TagRules, parse_member, parse_status
-from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
+from rosterd.model import Address, Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
 from rosterd.model.layered import changed_keys, with_changes
 
 _ARRIVAL = {
@@ -39,7 +40,7 @@ _DEPARTURE = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Table:
     """All known members by printable name. `rules` are those that they were validated with.
 
@@ -53,6 +54,41 @@ class Table:
     def count(self, status: Status) -> int:
         """Return how many members have this status."""
         return sum(1 for entry in self.entries.values() if entry.status is status)
+
+    def members(self) -> Iterator[Member]:
+        """Yield the valid, alive members."""
+        alive = (entry.subject for entry in self.entries.values() if entry.status is Status.ALIVE)
+        return (subject for subject in alive if isinstance(subject, Member))
+
+    @cached_property
+    def alive_at(self) -> Mapping[Address, tuple[str, ...]]:
+        """The names of the valid, alive members at each address."""
+        found: dict[Address, list[str]] = {}
+        for entry in self.entries.values():
+            if (address := alive_address(entry)) is not None:
+                found.setdefault(address, []).append(entry.name)
+        return {address: tuple(names) for address, names in found.items()}
+
+    def with_entries(self, changed: Mapping[str, Entry]) -> Table:
+        """Return the table with these entries, at a cost that does not grow with the others."""
+        places: dict[Address, tuple[str, ...]] = {}
+        for name, entry in changed.items():
+            before, after = alive_address(self.entries.get(name)), alive_address(entry)
+            if before is not None:
+                places[before] = tuple(each for each in places.get(before, self.alive_at[before]) if each != name)
+            if after is not None:
+                places[after] = (*places.get(after, self.alive_at.get(after, ())), name)
+        table = replace(self, entries=with_changes(self.entries, changed))
+        kept = {address: names for address, names in places.items() if names}
+        vars(table)["alive_at"] = with_changes(self.alive_at, kept, places.keys() - kept.keys())
+        return table
+
+
+def alive_address(entry: Entry | None) -> Address | None:
+    """Return the address of a valid, alive member."""
+    if entry is None or entry.status is not Status.ALIVE or not isinstance(entry.subject, Member):
+        return None
+    return entry.subject.address
 
 
 EMPTY = Table({})
@@ -134,7 +170,7 @@ def advance_some(
             entries[name] = entry
             changes.extend(_changes(old, entry))
     changes.sort(key=lambda change: change.name)
-    return (replace(table, entries=with_changes(table.entries, entries)) if entries else table), tuple(changes)
+    return (table.with_entries(entries) if entries else table), tuple(changes)
 
 
 def _following(

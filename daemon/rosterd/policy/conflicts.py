@@ -3,20 +3,25 @@
 If several members claim it, these rules decide, in this order: a server that takes traffic before one that does not; an
 alive member before a held one; the member that served there earliest (`endpoint_history.py`); the member that has it
 now; the first name.
+
+Across services, a reused address decides: the server of a member that is gone must not lead to another application.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from rosterd.members.denied_addresses import effective_address
-from rosterd.model import Address, Server
+from rosterd.members.table import Table
+from rosterd.model import Address, Entry, Member, Server, Status
 from rosterd.policy.candidate import Candidate
 from rosterd.policy.endpoint_history import EndpointUses
 from rosterd.policy.others import NO_OTHERS, Others, OthersConcerned
+from rosterd.policy.ports import Ports
 from rosterd.policy.taken import endpoint_of
+from rosterd.settings import ServiceSettings
 
 NEVER_SERVED: Final = 2**31
 """Rank of a server in a place in which it never served: after all servers that did."""
@@ -76,6 +81,37 @@ def one_per_endpoint(
         elif not candidate.is_spare:
             losers.append(Displaced(service, name, owner))
     return sorted(winners, key=_name), losers
+
+
+def without_replaced(
+    service: ServiceSettings, wanted: Iterable[Candidate], table: Table, ports: Ports
+) -> tuple[list[Candidate], list[Displaced]]:
+    """Return the candidates without those whose address has passed to a member that does not serve there."""
+    kept, losers = list[Candidate](), list[Displaced]()
+    for candidate in wanted:
+        server = candidate.server
+        neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != server.name)
+        old = table.entries[server.name]
+        successor = min((new.name for new in neighbours if _replaces(new, old, service, server, ports)), default=None)
+        if successor is None:
+            kept.append(candidate)
+        else:
+            losers.append(Displaced(service.name, server.name, successor))
+    return kept, losers
+
+
+def _replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, ports: Ports) -> bool:
+    """Return whether an alive member shows that the old member's application is no longer behind this server."""
+    member, is_gone = new.subject, old.status is not Status.ALIVE
+    # Two agents cannot share a gossip port, so the later one proves what Serf takes seconds to find out.
+    is_later = is_gone or new.since > old.since
+    has_its_agent = is_later and bool(new.record and old.record and new.record.port == old.record.port)
+    if not isinstance(member, Member) or not (is_gone or has_its_agent):
+        return False
+    claims = {each.name: ports.port_of(member, each) for each in ports.matching.services_of(member.tags)}
+    if claims.get(service.name) == server.port:
+        return False  # `one_per_endpoint` decides between the two
+    return (is_gone and server.port in claims.values()) or (has_its_agent and service.name not in claims)
 
 
 def have_unique_endpoints(servers: Collection[Server]) -> bool:

@@ -14,12 +14,12 @@ those that a rule treats in a special way, such as damped ones. Rules:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from rosterd.members.table import Table, changed_names
-from rosterd.model import Backend, Member, Quarantined, Server, ServerKey, Status
+from rosterd.members.table import Table, alive_address, changed_names
+from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
 from rosterd.policy.admission import Damped
 from rosterd.policy.decision import Decision
@@ -53,7 +53,10 @@ def decide_changes(
     if not _has_same_basis(past, view):
         return None
     changed = changed_names(past.table, table)
-    concerned = _by_service(chain(_special(past, view), _matches(past, table, ports, view, changed)))
+    addresses = {address for name in changed if (address := alive_address(table.entries.get(name))) is not None}
+    neighbours = changed.union(*(table.alive_at[address] for address in addresses))
+    matches = _matches(past, table, ports, view, neighbours)
+    concerned = _by_service(chain(_special(past, view), _held_at(past.decision, addresses), matches))
     reason = isolation(table, view, limits, _with_held(concerned, past.decision))
     guarded = bool(reason) and not view.guard_overridden
     for key in _ended_holds(past, view, changed, now, guarded=guarded):
@@ -123,6 +126,13 @@ def _special(past: Past, view: View) -> Iterator[ServerKey]:
         yield loser.service, loser.by
     yield from past.view.by_hand
     yield from view.by_hand
+
+
+def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:
+    """Yield the held servers at addresses that another member may have taken over."""
+    for hold in decision.held if addresses else ():
+        if decision.lines[hold.service][hold.name].address in addresses:
+            yield hold.service, hold.name
 
 
 def _ended_holds(past: Past, view: View, changed: Iterable[str], now: float, *, guarded: bool) -> Iterable[ServerKey]:

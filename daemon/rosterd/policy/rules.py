@@ -9,7 +9,7 @@ from rosterd.members.table import Table
 from rosterd.model import AdminState, Server, ServerKey
 from rosterd.policy.admission import Damped, admitted
 from rosterd.policy.candidate import candidates
-from rosterd.policy.conflicts import Displaced, one_per_endpoint
+from rosterd.policy.conflicts import Displaced, one_per_endpoint, without_replaced
 from rosterd.policy.hold import Held, Holding
 from rosterd.policy.ids import with_ids
 from rosterd.policy.inputs import View
@@ -64,7 +64,8 @@ class Rules:
         name, view, served = service.name, self.view, self.view.served.get(service.name, {})
         holding = Holding(name, view, self.limits, self.now, guarded=self.guarded)
         entries = (self.table.entries[each] for each in names if each in self.table.entries)
-        wanted = candidates(entries, service, served, holding, self.ports)
+        found = candidates(entries, service, served, holding, self.ports)
+        wanted, replaced = without_replaced(service, found, self.table, self.ports)
         allowed, barred = split_barred(name, wanted, view, self.limits)
         spares = [each for each in allowed if each.is_spare]
         inside, damped = admitted(name, [each for each in allowed if not each.is_spare], served, view, others)
@@ -77,7 +78,7 @@ class Rules:
         return Lineup(
             servers=tuple(_as_set_by_hand(name, numbered, view.by_hand)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
-            displaced=tuple(displaced),
+            displaced=(*replaced, *displaced),
             damped=tuple(damped),
             barred=tuple(barred),
             full=tuple(full),

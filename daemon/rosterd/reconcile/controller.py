@@ -248,7 +248,7 @@ class Controller:
                 self.notifier.reloading()
             self.edits.read_anyway()
             self.attempts.on_candidate()
-        if self.edits.take():
+        if self.edits.take(self.decider.table):
             self.journal.begin("file")
             self.attempts.on_candidate()
         if self.executor.complete and not self.edits.are_under_way:

@@ -130,6 +130,11 @@ class Decider:
         return frozenset(service.name for each in blueprints for service in each.settings.services)
 
     @property
+    def table(self) -> Table:
+        """The members that the next decision is about."""
+        return self._membership.table
+
+    @property
     def own_address(self) -> Address | None:
         """The address of the local agent's own member; None while that is not known."""
         snapshot = self._agent.snapshot

@@ -89,7 +89,7 @@ REASONS = {
         report(WEB, runs={"web-1": {"checked": False, "weight": 0}}),
         "its first health check has not ended",
     ),
-    "check": (report(WEB, runs={"web-1": DOWN}), "connection refused or host unreachable: send the server"),
+    "check": (report(WEB, runs={"web-1": DOWN}), "health check failed: TCP check: connection refused"),
 }
 
 

@@ -248,10 +248,9 @@ SPECIAL = {
 
 
 @pytest.mark.parametrize("change", SPECIAL)
-def test_change_that_affects_other_servers_needs_a_complete_decision(change: str) -> None:
+def test_change_also_concerns_the_other_members_at_its_address(change: str) -> None:
     balancer = settled(web(1), web(2))
-    balancer.step(*SPECIAL[change])
-    assert balancer.by_change == 0
+    assert [each.by for each in balancer.step(*SPECIAL[change]).displaced] == ["web-1"]
 
 
 VIEWS: dict[str, dict[str, object]] = {

@@ -90,7 +90,7 @@ class TestStatus:
                         "hosts": [],
                         "is_default": True,
                         "match": {"role": "backend"},
-                        "balance": "roundrobin",
+                        "port": 3000, "balance": "roundrobin",
                     },
                     "serving": 0,
                     "min_servers": 1,

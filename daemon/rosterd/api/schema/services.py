@@ -22,6 +22,8 @@ class Routing(TypedDict):
     """True if the service also gets the requests whose host names no service."""
     match: dict[str, str]
     """Tags that a member must have to serve."""
+    port: int
+    """Port of the servers whose members name none."""
     balance: str
     """Load-balancing algorithm."""
 
