@@ -25,7 +25,7 @@ CHAPTERS = sorted({block.anchor for block in Page(GUIDE).blocks if block.languag
 def test_haproxy_accepts_each_golden_file(case: str, tmp_path: Path) -> None:
     """The map of host names is replaced, since the golden file names a path that does not exist here."""
     text = (FOLDER / f"{case}.cfg").read_text(encoding="utf-8")
-    (tmp_path / "haproxy.cfg").write_text(re.sub(r'map_str\("[^"]*"\)', "map_str(/dev/null)", text), encoding="utf-8")
+    (tmp_path / "haproxy.cfg").write_text(re.sub(r'map_str\("[^"]*"', "map_str(/dev/null", text), encoding="utf-8")
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, cwd=TREE, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode == 0, result.stderr

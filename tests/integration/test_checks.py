@@ -47,6 +47,31 @@ def test_failure_names_request_and_status_and_status_decides_what_passes(balance
     balancer.wait_served(web)
 
 
+def test_host_of_the_check_follows_the_hosts_without_a_reload(balancer, web):
+    check = {"interval_s": 0.2, "timeout_s": 30}
+    configure(balancer, check=check)
+    balancer.wait_served(web)
+    worker = balancer.known_worker
+    for service, host in (
+        ({}, "localhost"),
+        ({"hosts": ["*.example.org", "shop.example.org"]}, "shop.example.org"),
+        ({"hosts": ["*.example.org"]}, "www.example.org"),
+        ({"check": {**check, "host": "internal:8000"}}, "internal:8000"),
+    ):
+        balancer.write_settings({"services": [{"name": "nodes", "check": check, **service}]})
+        head = f"GET / HTTP/1.1\r\nhost: {host}\r\n"
+        balancer.until(lambda head=head: balancer.get(path="/last-check")[1].startswith(head), f"a check of {host}")
+    assert balancer.known_worker == worker
+
+
+def test_server_line_that_haproxy_refuses_is_rejected_before_there_is_a_member(balancer):
+    good, mark = balancer.template.read_text(), balancer.daemon.mark()
+    balancer.edit_template(good.replace(" id {{ server.id }} ", " id {{ server.id }} nonsense "))
+    assert "nonsense" in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+    balancer.edit_template(good)
+    balancer.daemon.wait_event("config.candidate_accepted", mark)
+
+
 def test_check_goes_to_its_own_port_also_for_a_server_added_at_run_time(balancer):
     probe = WebServer.start()
     try:

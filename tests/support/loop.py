@@ -12,10 +12,10 @@ from rosterd.config.blueprint import Blueprint
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, TemplateText
 from rosterd.config.good_template import GoodTemplate
-from rosterd.config.incremental_renderer import MIN_SERVERS, IncrementalRenderer
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.rollout import Rollout
 from rosterd.errors import ConfigRefused
-from rosterd.model import Backend, Desired, MemberRecord, Snapshot
+from rosterd.model import MemberRecord, Snapshot
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Installer
 from rosterd.proxy.reload import Master
@@ -23,6 +23,7 @@ from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile import parts as loop_parts
 from rosterd.reconcile.events.journal import Journal
 from rosterd.reconcile.long_steps import LongSteps
+from rosterd.reconcile.next_look import MIN_SERVERS
 from rosterd.reconcile.parts import Surroundings
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.report import Report
@@ -127,13 +128,13 @@ class ScriptedRenderer(InProcessRenderer):
         """Open the gate."""
         self.gate.set()
 
-    async def desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
-        """Return the desired state with these servers, or raise the error."""
+    async def separated(self, *arguments, **options):
+        """Each text begins with this request."""
         self.texts += 1
         await self.gate.wait()
         if self.error is not None:
             raise self.error
-        return await super().desired(blueprint, backends)
+        return await super().separated(*arguments, **options)
 
 
 @dataclass
@@ -178,7 +179,7 @@ class Loop:
                 pid=1,
                 edits=self.edits,
                 good_template=GoodTemplate(self.directory),
-                renderer=IncrementalRenderer(self.renderer, self.min_servers),
+                renderer=IncrementalRenderer(self.renderer),
                 file=self.file,
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from rosterd.config import template_variables as rendering
 from rosterd.config.blueprint import Blueprint, trial_of
-from rosterd.config.template import Part, Template
+from rosterd.config.server_loops import separated
+from rosterd.config.template import MAX_TEXT, Part, Template
 from rosterd.config.template_engine import compiled, rendered
 from rosterd.config.template_rules import rule_samples
 from rosterd.config.template_types import Variables
@@ -18,6 +19,7 @@ from rosterd.policy import View
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
+from rosterd.settings.effective import effective_service
 from tests.support.forked_rosterd import RENDERER
 
 WHOLE_TEMPLATE = """\
@@ -54,7 +56,7 @@ def render(
     """Return the configuration with these servers."""
     services = tuple(services)
     variables = rendering.variables(structure, proxy, services, backends, tls=tls)
-    hosts = ((host, service.name) for service in services for host in service.hosts)
+    hosts = [effective_service(each, proxy) for each in services]
     return with_hosts(rendering.finished(rendered(template, variables), proxy), str(proxy.hosts_file), hosts)
 
 
@@ -96,13 +98,8 @@ class InProcessRenderer:
         """Return the template's text with these variables."""
         return rendering.finished(rendered(blueprint.template, variables), blueprint.settings.proxy)
 
-    async def configuration_apart(self, blueprint: Blueprint, variables: Variables) -> str:
-        """Return the same."""
-        return await self.configuration(blueprint, variables)
-
-    async def is_exact(self, _blueprint: Blueprint, _desired: Desired) -> bool:
-        """Return True: each text is rendered whole."""
-        return True
+    async def separated(self, blueprint, variables, nonempty, *, has_frame):
+        return separated(blueprint.template, variables, nonempty, MAX_TEXT, has_frame=has_frame)
 
 
 def outcome_of(table: Table, blueprint: Blueprint, view: View, now: float, last: Outcome | None = None) -> Outcome:

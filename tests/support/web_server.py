@@ -2,7 +2,8 @@
 
 `python -m tests.support.web_server ADDRESS PORT [PEM]` starts it.
 
-Each answer has the header `x-backend-ip` and, as its body, the head of the request. `/die` ends the connection without
+Each answer has the header `x-backend-ip` and, as its body, the head of the request. `/last-check` has
+that of the last health check instead. `/die` ends the connection without
 an answer; `/deaths` has the number of such requests; `/wait/N` takes N seconds; `/hold` takes until `release` is
 called, or two minutes. `/check` answers 503 after `break_checks`, and each third request for `/` gets 500 after
 `fail_some`. With a PEM file (certificate and key) it serves HTTPS.
@@ -97,6 +98,7 @@ class _Handler:
     def __init__(self, address: str) -> None:
         self._address = address
         self._deaths = 0
+        self._last_check = b""
         self._check_status = "200 OK"
         self._fails_some, self._requests = False, 0
         self._released = asyncio.Event()
@@ -130,11 +132,15 @@ class _Handler:
             self._check_status = "200 OK" if path.endswith(b"good") else "503 Broken"
         if path.startswith(b"/fail/"):
             self._fails_some = path.endswith(b"some")
+        if b"rosterd-health-check" in head:
+            self._last_check = head
         status = self._check_status if path == b"/check" else "200 OK"
         if path == b"/" and not head.startswith(b"HEAD ") and b"rosterd-health-check" not in head:
             self._requests += 1
             status = "500 Broken" if self._fails_some and self._requests % 3 == 0 else status
-        body = str(self._deaths).encode() if path == b"/deaths" else head
+        body = (
+            str(self._deaths).encode() if path == b"/deaths" else self._last_check if path == b"/last-check" else head
+        )
         answer = f"HTTP/1.1 {status}\r\nx-backend-ip: {self._address}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         writer.write(answer if head.startswith(b"HEAD ") else answer + body)
         return True

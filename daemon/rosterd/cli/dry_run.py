@@ -208,7 +208,7 @@ def _planned(situation: Situation, status: Mapping[str, Any]) -> Planned:
 
 async def _refusal(loaded: Settings, desired: Desired, template: str) -> str:
     """Return HAProxy's error about the text; empty if the text is valid."""
-    from rosterd.cli.haproxy_check import check_text  # noqa: PLC0415  most plans need no reload
+    from rosterd.reconcile.haproxy_check import check_text  # noqa: PLC0415  most plans need no reload
 
     try:
         await check_text(loaded.proxy, desired.text, template)

@@ -12,7 +12,6 @@ from rosterd.api.troubles import OPEN_GOSSIP
 from rosterd.certificates.admission import Admission
 from rosterd.cli.certificate_check import certificate_warnings
 from rosterd.cli.dry_run import check_against_daemon
-from rosterd.cli.haproxy_check import check_texts
 from rosterd.cli.rendering import blueprint_of
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
@@ -21,6 +20,7 @@ from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import SerfError
 from rosterd.policy.ports import ambiguous_ports
 from rosterd.proxy.config_text.state_file import reads_server_state
+from rosterd.reconcile.haproxy_check import check_texts
 from rosterd.serf.rpc_call import gossip_encryption
 from rosterd.settings import Settings, ignored_variables
 
@@ -53,6 +53,11 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
         typer.echo(f"rosterd: warning: {variable} is ignored: a container platform set it, and it is no key", err=True)
     for warning in warnings:
         typer.echo(f"rosterd: warning: {warning}", err=True)
+    names = frozenset(service.name for service in loaded.services)
+    if why := asyncio.run(
+        renderer.separated(blueprint, blueprint.variables(samples[1]), names, has_frame=True)
+    ).obstacle:
+        typer.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     typer.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0
 

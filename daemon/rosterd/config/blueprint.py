@@ -115,13 +115,6 @@ class Blueprint:
         """Return the template's variables with these servers."""
         return with_servers(self.without_servers, backends)
 
-    def variables_of(self, backends: Iterable[Backend]) -> Variables:
-        """Return the template's variables with these services alone."""
-        found = {each.service: each for each in backends}
-        services = tuple(each for each in self.without_servers.services if each.name in found)
-        routes = tuple(each for each in self.without_servers.routes if each.service in found)
-        return with_servers(replace(self.without_servers, services=services, routes=routes), found.values())
-
     def desired(self, backends: tuple[Backend, ...], text: str) -> Desired:
         """Return the desired state with these servers; `text` is the text that the template makes of `variables`.
 
@@ -137,8 +130,7 @@ class Blueprint:
 
     def with_comments(self, text: str, backends: Iterable[Backend]) -> str:
         """Return the configuration with the services' host names and the factors of their check intervals."""
-        hosts = ((host, service.name) for service in self.settings.services for host in service.hosts)
-        return with_factors(with_hosts(text, str(self.without_servers.proxy.hosts_file), hosts), backends)
+        return with_factors(with_hosts(text, str(self.without_servers.proxy.hosts_file), self.services), backends)
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:
         """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""

@@ -31,6 +31,7 @@ from rosterd.config.settling import FileChange, Looks, Settling
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
+from rosterd.policy.candidate import matching_members
 from rosterd.policy.ports import moved_servers
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
 from rosterd.system.file_reader import FileReader, FilesHang
@@ -72,17 +73,21 @@ class Edits:
         combine: Callable[[Settings, Template], Awaitable[Blueprint]],
         clock: Callable[[], float],
         admit: Callable[[Settings, Settings], Awaitable[Settings]] | None = None,
+        vet: Callable[[Blueprint], Awaitable[None]] | None = None,
     ) -> None:
         """Start with the template `text` as the known one.
 
         `follow` is called with the files to watch. `combine` makes a blueprint, or raises `TemplateError`. `admit`
-        gets the edited and the current settings, and returns those to apply, or raises `SettingsError`.
+        gets the edited and the current settings, and returns those to apply, or raises `SettingsError`. `vet` raises
+        `TemplateError` for server lines that HAProxy would refuse.
         """
         self.rollout = rollout
         self._sources = sources
         self._follow = follow
         self._combine = combine
         self._admit = admit
+        self._vet = vet
+        self._table = EMPTY
         self._clock = clock
         self._reader = FileReader()
         self._ignored_keys: list[str] = []
@@ -145,7 +150,7 @@ class Edits:
 
     def take(self, table: Table = EMPTY) -> bool:
         """Make a candidate of the contents of the files; False if they are not new, or were refused."""
-        found, self._found = self._found, None
+        found, self._found, self._table = self._found, None, table
         if found is None:
             return False
         newest = self.rollout.newest
@@ -224,11 +229,22 @@ class Edits:
             settings = await self._admitted(settings, newest.settings)
             if (settings, template) == (newest.settings, newest.template):
                 return newest  # as at each start, which reads the files twice
-            return await self._combine(settings, template)
+            blueprint = await self._combine(settings, template)
+            if (
+                self._vet
+                and template != newest.template
+                and not blueprint.broken_rules
+                and self._lacks_members(blueprint)
+            ):
+                await self._vet(blueprint)
         except (SettingsError, TemplateError) as error:
             if isinstance(error, RenderFailed):
                 self._retry_at = self._clock() + RETRY_S
             return error
+        return blueprint
+
+    def _lacks_members(self, blueprint: Blueprint) -> bool:
+        return len(matching_members(self._table.entries, blueprint.ports.matching)) < len(blueprint.services)
 
     async def _admitted(self, edited: Settings, current: Settings) -> Settings:
         admitted = None

@@ -1,151 +1,149 @@
-"""Makes texts from the last one, where that gives the text that the template would make.
+"""Renders only the lines of the servers that have changed. The result is exactly the template's text.
 
-For ten thousand servers, the template takes a quarter of a second of processor time; the lines of one changed server
-take almost none. The ways, fastest first:
-
-1. Where only weights have changed, they are written into the last text (`weight_patch`).
-2. Servers that come get the lines of those beside them, with another name and address (`server_patch`). Weights may
-   change with them.
-3. The template renders the changed services alone, and their lines go into the last text (`excerpt_renderer`).
-4. The template renders the whole text: the first one of a blueprint, a short one, and one with many changes.
-
-A template shows by its own texts which ways it allows: 1 and 2 are used once they have given the same text as 3 or 4,
-and 2 in each service by itself. Another blueprint begins without this knowledge.
-
-A text of the ways 1 to 3 has `is_predicted` set. It is not written to disk or used for a reload before `is_exact` has
-compared it with the whole text. If they differ, all later texts of the blueprint are rendered whole.
+There are two paths. Of a separable template (`server_loops`), the frame around the server lines is rendered when a
+service gets its first server, loses its last one, or gets another check interval, and each line when its server
+changes. Any other template is rendered whole for each change.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
+import re
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
+from operator import attrgetter
 
 from rosterd.config.blueprint import Blueprint
-from rosterd.config.excerpt_renderer import ExcerptRenderer
 from rosterd.config.renderer import Renders
-from rosterd.config.server_patch import Samples, samples_in, with_servers_alike
-from rosterd.config.template_types import Variables
-from rosterd.config.text_patch import number_of_servers, number_to_look_at
-from rosterd.config.weight_patch import with_weights, with_weights_alone
-from rosterd.errors import TemplateError
-from rosterd.model import Backend, Desired
+from rosterd.config.template_types import PLACEHOLDER, Variables
+from rosterd.config.template_variables import SAMPLES
+from rosterd.model import Backend, Contents, Desired, ServerText
+from rosterd.model.layered import changed_keys, with_changes
+from rosterd.proxy.config_text.config_lines import sections_for
+from rosterd.proxy.config_text.contents import read_contents
 from rosterd.system.apart import apart
 
-MIN_SERVERS = 200
-"""Below this number of servers the template renders the whole text: that takes a few thousandths of a second."""
+_PLACE = re.compile(rf"(?m)^server {PLACEHOLDER} (\S+)\n")
 
 
 class IncrementalRenderer:
-    """Renders by `renderer`, as little as is needed for the text of the whole template."""
+    """Keeps the last text of one blueprint."""
 
-    def __init__(self, renderer: Renders, min_servers: int = MIN_SERVERS) -> None:
-        """Start without a text."""
+    def __init__(self, renderer: Renders) -> None:
         self._renderer = renderer
-        self._min_servers = min_servers
-        self._exact: Desired | None = None
-        """The predicted state whose text was last found to be that of the template."""
-        self._texts: _Texts | None = None
+        self._inseparable: Blueprint | None = None
+        self._last: tuple[_Frame, Desired] | None = None
 
     async def desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
         """Return the desired state with these servers. Raises `TemplateError` if the template fails with them."""
-        if self._texts is None or not self._texts.are_of(blueprint):
-            self._texts = _Texts(self._renderer, blueprint, self._min_servers)
-        return await self._texts.next(backends)
+        if blueprint != self._inseparable:
+            self._last = await self._by_lines(blueprint, backends)
+            if self._last is not None:
+                return self._last[1]
+        desired = await self._renderer.desired(blueprint, backends)
+        self._inseparable = blueprint
+        return desired
 
     async def configuration(self, blueprint: Blueprint, variables: Variables) -> str:
         """Return the configuration that the blueprint's template makes of these variables."""
         return await self._renderer.configuration(blueprint, variables)
 
-    async def configuration_apart(self, blueprint: Blueprint, variables: Variables) -> str:
-        """Return the same, while other requests need not wait for it."""
-        return await self._renderer.configuration_apart(blueprint, variables)
-
-    async def is_exact(self, blueprint: Blueprint, desired: Desired) -> bool:
-        """Return whether the text, and the options of its servers, are those that the whole template makes."""
-        if not desired.is_predicted or desired is self._exact:
-            return True
-        number = number_of_servers(desired.backends)
-        with suppress(TemplateError):  # the next attempt to render these servers says why
-            variables = await apart(number, partial(blueprint.variables, desired.backends))
-            text = await self._renderer.configuration_apart(blueprint, variables)
-            if await apart(number, partial(_is_text_of, desired, blueprint, text)):
-                self._exact = desired
-                return True
-        if self._texts is not None:
-            self._texts.predict_no_more()
-        return False
-
-
-class _Texts:
-    """The texts of one blueprint: the last one, and what all of them have shown of the template."""
-
-    def __init__(self, renderer: Renders, blueprint: Blueprint, min_servers: int) -> None:
-        self._renderer = renderer
-        self._blueprint = blueprint
-        self._excerpts = ExcerptRenderer(renderer, blueprint, min_servers)
-        self._last: Desired | None = None
-        self._writes_weights: bool | None = None
-        """True if a new weight changes nothing but its number in the text; None until a text has shown it."""
-        self._samples: Samples = {}
-        """The services in which new servers have the lines of those beside them."""
-        self._unlike: set[str] = set()
-        """The services in which they have others."""
-
-    def are_of(self, blueprint: Blueprint) -> bool:
-        """Return whether these are the texts of this blueprint, with the same balancers."""
-        return (self._blueprint, self._blueprint.balancers) == (blueprint, blueprint.balancers)
-
-    async def next(self, backends: tuple[Backend, ...]) -> Desired:
-        """Return the desired state with these servers. Raises `TemplateError`."""
-        last = self._last
-        self._last = await (self._whole(backends) if last is None else self._after(last, backends))
-        return self._last
-
-    def predict_no_more(self) -> None:
-        """Have the template render all later texts whole, since it made another one than was predicted."""
-        self._writes_weights, self._samples = False, {}
-        self._excerpts.depends_on_others = True
-
-    async def _after(self, last: Desired, backends: tuple[Backend, ...]) -> Desired:
-        """Return the state that follows the last one, by the fastest way that the template allows."""
-        number, reweighted = number_to_look_at(last, backends), None
-        if self._writes_weights is not False:
-            reweighted = await apart(number, partial(with_weights, last, backends))
-        if reweighted is not None and self._writes_weights:
-            return reweighted
-        if self._samples:
-            alike = await apart(number, partial(self._with_servers_alike, last, backends))
-            if alike is not None:
-                return alike
-        desired = await self._excerpts.after(last, backends) or await self._whole(backends)
-        if reweighted is None:
-            await apart(number, partial(self._learn_from_servers, last, desired))
-        elif reweighted.written != last.written:
-            self._writes_weights = reweighted == desired
-        return desired
-
-    async def _whole(self, backends: tuple[Backend, ...]) -> Desired:
-        return await self._renderer.desired(self._blueprint, backends)
-
-    def _with_servers_alike(self, last: Desired, backends: tuple[Backend, ...]) -> Desired | None:
-        """Write servers that come and go into the last text, and new weights of others beside them."""
-        reweighted = with_weights_alone(last, backends) if self._writes_weights else last
-        return reweighted and with_servers_alike(reweighted, backends, self._samples)
-
-    def _learn_from_servers(self, last: Desired, desired: Desired) -> None:
-        """Find out whether servers that have come have the lines of those beside them."""
-        samples = samples_in(last, desired)
-        if not samples or not self._unlike.isdisjoint(samples) or self._excerpts.depends_on_others:
-            return
-        alike = with_servers_alike(last, desired.backends, {**self._samples, **samples})
-        if alike == desired:
-            self._samples = {**self._samples, **samples}
-        elif alike is not None:
-            self._unlike.update(samples)
+    async def _by_lines(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> tuple[_Frame, Desired] | None:
+        frame, last = self._last if self._last and self._last[0].fits(blueprint, backends) else (None, None)
+        before = last.backends if last else tuple(Backend(each.service, ()) for each in backends)
+        changes = [_Change.between(old, new) for old, new in zip(before, backends, strict=True) if old is not new]
+        wanted = {change.new.service: change.wanted for change in changes}
+        number, lines = sum(len(each.servers) for each in wanted.values()), list[str]()
+        if number or frame is None:
+            some = (wanted.get(each.service) or replace(each, servers=()) for each in backends)
+            variables = await apart(number, partial(blueprint.variables, some))
+            nonempty = frozenset(each.service for each in backends if each.servers)
+            found = await self._renderer.separated(blueprint, variables, nonempty, has_frame=frame is None)
+            lines = [f"{line}\n" for line in found.lines.split("\n")[:-1]]
+            if found.obstacle or len(lines) != number:
+                return None
+            frame = frame or _Frame.of(blueprint, backends, found.frame)
+        if frame is None:
+            return None
+        return frame, await apart(number, partial(frame.desired, last, backends, changes, lines))
 
 
-def _is_text_of(desired: Desired, blueprint: Blueprint, text: str) -> bool:
-    """Return whether the template has made this text of the desired servers."""
-    text = blueprint.with_comments(text, desired.backends)
-    return text.replace(blueprint.structure, desired.structure) == desired.text
+@dataclass(frozen=True, slots=True)
+class _Change:
+    """The servers of one service that are `gone`, and the service with only those that need a new line."""
+
+    old: Backend
+    new: Backend
+    gone: Sequence[str]
+    wanted: Backend
+
+    @classmethod
+    def between(cls, old: Backend, new: Backend) -> _Change:
+        names = sorted(changed_keys(old.by_name, new.by_name))
+        servers = tuple(new.by_name[name] for name in names if name in new.by_name)
+        return cls(old, new, [name for name in names if name not in new.by_name], replace(new, servers=servers))
+
+    def applied(self, lines: Iterable[str], changed: Mapping[str, str]) -> tuple[str, ...]:
+        """Return the service's lines, which are ordered by name like its servers."""
+        servers, found = list(self.old.servers), list(lines)
+        for name in (*self.gone, *changed):
+            place = bisect_left(servers, name, key=attrgetter("name"))
+            is_there = place < len(servers) and servers[place].name == name
+            servers[place : place + is_there] = [self.new.by_name[name]] if name in changed else []
+            found[place : place + is_there] = [changed[name]] if name in changed else []
+        return tuple(found)
+
+
+@dataclass(frozen=True, slots=True)
+class _Frame:
+    """A text with a placeholder for the lines of each service that has servers, and what it was rendered for."""
+
+    blueprint: Blueprint
+    shape: Sequence[tuple[bool, int]]
+    text: str
+    contents: Contents
+    without_lines: ServerText
+
+    @classmethod
+    def of(cls, blueprint: Blueprint, backends: tuple[Backend, ...], text: str) -> _Frame | None:
+        """Return None unless each placeholder is a line in the section of its service."""
+        stand_in = (replace(SAMPLES[0], name=PLACEHOLDER),)
+        whole = blueprint.desired(tuple(replace(each, servers=each.servers and stand_in) for each in backends), text)
+        parts = _PLACE.split(whole.text)
+        if (
+            whole.contents is None
+            or whole.omitted
+            or list(whole.contents.options) != [(each, PLACEHOLDER) for each in parts[1::2]]
+        ):
+            return None
+        without_lines = ServerText(tuple(parts[::2]), dict.fromkeys(parts[1::2], ()))
+        return cls(blueprint, _shape(backends), whole.text, replace(whole.contents, options={}), without_lines)
+
+    def fits(self, blueprint: Blueprint, backends: Iterable[Backend]) -> bool:
+        is_same = self.blueprint is blueprint or self.blueprint == blueprint
+        return is_same and self.blueprint.balancers == blueprint.balancers and self.shape == _shape(backends)
+
+    def desired(
+        self, last: Desired | None, backends: tuple[Backend, ...], changes: Sequence[_Change], lines: Iterable[str]
+    ) -> Desired:
+        """Return the state after these changes; `lines` are those of the wanted servers, in their order."""
+        text = last.written if last and isinstance(last.written, ServerText) else self.without_lines
+        structure, following, fresh = self.contents.structure, dict(text.lines), dict[str, dict[str, str]]()
+        rest = (line.replace(self.blueprint.structure, structure) for line in lines)
+        for change in changes:
+            if (service := change.new.service) in following:
+                fresh[service] = {server.name: next(rest) for server in change.wanted.servers}
+                following[service] = change.applied(following[service], fresh[service])
+        sections = sections_for(self.text, fresh) if any(fresh.values()) else ""
+        excerpt = _PLACE.sub(lambda place: "".join(fresh.get(place[1], {}).values()), sections)
+        gone = [(change.new.service, name) for change in changes for name in change.gone]
+        known = last.contents.options if last and last.contents else {}
+        contents = replace(self.contents, options=with_changes(known, read_contents(excerpt, fresh).options, gone))
+        found = Desired(structure, backends, replace(text, lines=following), contents, excerpt if last else "")
+        vars(found)["omitted"] = ()  # each server has a line; finding that out would look at all of them
+        return found
+
+
+def _shape(backends: Iterable[Backend]) -> list[tuple[bool, int]]:
+    return [(bool(each.servers), each.check_interval_factor) for each in backends]

@@ -5,8 +5,6 @@ can interrupt. Templates therefore run in this process, which the kernel can end
 
 - Standard input is a socket to the parent. Requests come one after the other; the answer to each has the texts, or a
   mistake.
-- A request without content comes with a socket. A copy of this process answers the requests on that one, and ends with
-  it: a copy costs a few thousandths of a second, a new process a hundred times that. Its work is not urgent.
 - The kernel ends this process if a request takes more than `CPU_S` seconds of processor time, or with many services a
   little more (time in which the process waits for a busy machine is not counted), and refuses memory beyond
   `MAX_MEMORY`. The process can write no file.
@@ -20,34 +18,26 @@ can interrupt. Templates therefore run in this process, which the kernel can end
 from __future__ import annotations
 
 import contextlib
-import os
 import pickle
 import resource
 import signal
 import socket
-from collections.abc import Iterable
+from collections.abc import Sequence
 from pathlib import Path
 
-from rosterd.config.render_protocol import CPU_S, FOR_A_COPY, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_protocol import CPU_S, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.server_loops import separated
 from rosterd.config.template import Template
 from rosterd.config.template_engine import rendered
 from rosterd.config.template_types import Variables
 from rosterd.errors import TemplateError
 
 MAX_MEMORY = 512 * 1024 * 1024
-NICENESS_OF_COPY = 5
 
 
 def serve(parent: socket.socket) -> None:
     """Answer requests until the parent closes its end of the socket."""
-    while True:
-        head, descriptors, _, _ = socket.recv_fds(parent, LENGTH.size, 1, socket.MSG_WAITALL)
-        if not head:
-            return
-        for descriptor in descriptors:
-            parent = _divided(parent, descriptor)
-        if head == FOR_A_COPY:
-            continue
+    while head := parent.recv(LENGTH.size, socket.MSG_WAITALL):
         request = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
         signal.setitimer(signal.ITIMER_PROF, CPU_S)
         kind, texts = _answer(request)
@@ -55,26 +45,11 @@ def serve(parent: socket.socket) -> None:
         parent.sendall(kind + LENGTH.pack(len(texts)) + b"".join(LENGTH.pack(len(text)) + text for text in texts))
 
 
-def _divided(parent: socket.socket, descriptor: int) -> socket.socket:
-    """Make a copy of this process; return the parent's socket, and in the copy the other one.
-
-    If there can be no copy, the other socket is closed, as by a copy that has ended.
-    """
-    own = socket.socket(fileno=descriptor)
-    with contextlib.suppress(OSError):
-        if os.fork() == 0:
-            parent.close()
-            os.nice(NICENESS_OF_COPY)
-            return own
-    own.close()
-    return parent
-
-
 def _answer(request: bytes) -> tuple[bytes, list[bytes]]:
-    template, variables, max_text = pickle.loads(request)  # noqa: S301  the bytes come from the parent
+    template, variables, max_text, loops = pickle.loads(request)  # noqa: S301  the bytes come from the parent
     signal.setitimer(signal.ITIMER_PROF, max_cpu_s(variables))
     try:
-        return TEXTS, [text.encode() for text in _texts(template, variables, max_text)]
+        return TEXTS, [text.encode() for text in _texts(template, variables, max_text, loops)]
     except TemplateError as error:
         return MISTAKE, [str(error).encode("utf-8", "replace")]
     except MemoryError:
@@ -82,8 +57,13 @@ def _answer(request: bytes) -> tuple[bytes, list[bytes]]:
         return MISTAKE, [f"{template.label}: rendering takes more than {limit} MiB of memory".encode()]
 
 
-def _texts(template: Template, variables: Iterable[Variables], max_text: int) -> list[str]:
-    return [rendered(template, each, max_text) for each in variables]
+def _texts(
+    template: Template, variables: Sequence[Variables], max_text: int, loops: tuple[frozenset[str], bool] | None
+) -> Sequence[str]:
+    if loops is None:
+        return [rendered(template, each, max_text) for each in variables]
+    nonempty, has_frame = loops
+    return separated(template, variables[0], nonempty, max_text, has_frame=has_frame)
 
 
 def main() -> None:
@@ -95,7 +75,6 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # a copy that has ended leaves nothing
     # Signals of a terminal or a process group are for the parent.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1):
         signal.signal(number, signal.SIG_IGN)

@@ -11,8 +11,6 @@ CPU_S = 2.0
 CPU_PER_SERVICE_S = 0.001
 LENGTH = struct.Struct("!Q")
 TEXTS, MISTAKE = b"T", b"M"
-FOR_A_COPY = LENGTH.pack(0)
-"""The request that comes with a socket for a copy of the process that renders."""
 
 
 def max_cpu_s(variables: Iterable[Variables]) -> float:

@@ -6,8 +6,6 @@ An adapter around `render_process`, which has the limits of processor time and m
   unless the template itself was the reason.
 - The caller waits without blocking its loop, and for at most `DEADLINE_S`.
 - A cancelled request ends the process, because its late answer would be read as the answer to the next request.
-- A long text that no change waits for is rendered by a copy of the process. A cancelled request leaves that one to its
-  own limits.
 """
 
 from __future__ import annotations
@@ -18,17 +16,17 @@ import io
 import pickle
 import signal
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
 
 from rosterd.config.blueprint import Blueprint, trial_of
 from rosterd.config.render_child import RenderChild
-from rosterd.config.render_protocol import FOR_A_COPY, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_protocol import LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
-from rosterd.config.template_types import ServiceView, Variables, columns_of, with_columns
+from rosterd.config.template_types import Separated, ServiceView, Variables, columns_of, with_columns
 from rosterd.config.template_variables import finished
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired
@@ -47,7 +45,7 @@ _INVALID_ANSWER = "the process that renders has sent an invalid answer"
 
 
 class Renders(Protocol):
-    """What the loop needs of a renderer."""
+    """A renderer without a memory of earlier texts."""
 
     async def desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
         """Return the desired state with these servers. Raises `TemplateError` if the template fails with them."""
@@ -55,11 +53,10 @@ class Renders(Protocol):
     async def configuration(self, blueprint: Blueprint, variables: Variables) -> str:
         """Return the configuration that the blueprint's template makes of these variables."""
 
-    async def configuration_apart(self, blueprint: Blueprint, variables: Variables) -> str:
-        """Return the same, while other requests need not wait for it."""
-
-    async def is_exact(self, blueprint: Blueprint, desired: Desired) -> bool:
-        """Return whether the text of a desired state is the one that the whole template makes."""
+    async def separated(
+        self, blueprint: Blueprint, variables: Variables, nonempty: frozenset[str], *, has_frame: bool
+    ) -> Separated:
+        """Return what `server_loops.separated` returns."""
 
 
 class _Ended(Exception):
@@ -90,25 +87,29 @@ class Renderer:
         (text,) = await self.texts(blueprint.template, [variables])
         return finished(text, blueprint.without_servers.proxy)
 
-    async def configuration_apart(self, blueprint: Blueprint, variables: Variables) -> str:
-        """Return the same by a copy of the process, so that other requests need not wait for a long text."""
-        (text,) = await self._texts_by_copy(blueprint.template, variables)
-        return finished(text, blueprint.without_servers.proxy)
-
-    async def is_exact(self, _blueprint: Blueprint, _desired: Desired) -> bool:
-        """Return True: each text is rendered whole."""
-        return True
+    async def separated(
+        self, blueprint: Blueprint, variables: Variables, nonempty: frozenset[str], *, has_frame: bool
+    ) -> Separated:
+        """Return what `server_loops.separated` returns."""
+        return Separated(*await self.texts(blueprint.template, [variables], loops=(nonempty, has_frame)))
 
     async def texts(
-        self, template: Template, variables: Iterable[Variables], max_text: int = MAX_TEXT
+        self,
+        template: Template,
+        variables: Iterable[Variables],
+        max_text: int = MAX_TEXT,
+        loops: tuple[frozenset[str], bool] | None = None,
     ) -> tuple[str, ...]:
         """Return the template's texts. Raises `TemplateError` with the file, and the line of a mistake."""
         variables = tuple(variables)
-        max_text, request = await _request(template, variables, max_text)
+        max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
+        servers = sum(len(service.servers) for each in variables for service in each.services)
+        request = await apart(servers, partial(_pickled, (template, variables, max_text, loops)))
+        count = len(variables) if loops is None else len(Separated._fields)
         async with self._one_at_a_time:
             for is_last in False, True:
                 try:
-                    return await self._texts(template, request, len(variables), max_text)
+                    return await self._texts(template, request, count, max_text)
                 except _Ended as error:
                     code = self.close()
                     if code == -signal.SIGPROF:
@@ -139,26 +140,6 @@ class Renderer:
             self.close()
             raise
 
-    async def _texts_by_copy(self, template: Template, variables: Variables) -> tuple[str, ...]:
-        """Return the text by a copy of the process; by the process itself if the copy fails."""
-        max_text, request = await _request(template, (variables,), MAX_TEXT)
-        try:
-            ours, theirs = socket.socketpair()
-            with ours:
-                ours.setblocking(False)
-                with theirs:
-                    await self._pass_to_copy(theirs)
-                async with asyncio.timeout(DEADLINE_S):
-                    return await _exchange(ours, request, 1, max_text)
-        except (_Ended, OSError, TimeoutError, UnicodeDecodeError):
-            return await self.texts(template, [variables])
-
-    async def _pass_to_copy(self, theirs: socket.socket) -> None:
-        """Have a copy of the process answer on a socket. Without a process, nothing answers there."""
-        async with self._one_at_a_time:
-            if self._child.socket is not None:
-                socket.send_fds(self._child.socket, [FOR_A_COPY], [theirs.fileno()])
-
 
 async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings, template: Template) -> Blueprint:
     """Combine the settings and the template of an edit.
@@ -186,13 +167,6 @@ def _end(code: int | None) -> str:
     if code == -signal.SIGKILL:
         return " (killed: does the machine, or the service's limit, have memory left?)"
     return f" (by signal {-code})" if code < 0 else f" (exit code {code})"
-
-
-async def _request(template: Template, variables: tuple[Variables, ...], max_text: int) -> tuple[int, bytes]:
-    """Return the maximum length of each text, and the request for them."""
-    max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
-    servers = sum(len(service.servers) for each in variables for service in each.services)
-    return max_text, await apart(servers, partial(_pickled, (template, variables, max_text)))
 
 
 async def _exchange(connection: socket.socket, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
@@ -236,7 +210,7 @@ class _Pickler(pickle.Pickler):
         return NotImplemented
 
 
-def _pickled(request: tuple[Template, Sequence[Variables], int]) -> bytes:
+def _pickled(request: object) -> bytes:
     buffer = io.BytesIO()
     _Pickler(buffer, pickle.HIGHEST_PROTOCOL).dump(request)
     return buffer.getvalue()

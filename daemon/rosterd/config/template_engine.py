@@ -12,7 +12,7 @@ Pure. The rendering process runs this module (`render_process`); the daemon itse
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import fields
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
@@ -47,17 +47,22 @@ def included_names(source: str, label: str) -> tuple[str, ...]:
         return ()
 
 
-def compiled(template: Template) -> CompiledTemplate:
+def compiled(template: Template, kind: type[Sandbox] | None = None) -> CompiledTemplate:
     """Compile a template and its parts. Raises `TemplateError` with the file and the line of a mistake."""
     parts = tuple((part.name, part.source, part.label) for part in sorted(template.parts, key=lambda part: part.name))
-    return _compiled(template.label, template.source, parts, template.absent)
+    return _compiled(template.label, template.source, parts, template.absent, kind or Sandbox)
 
 
 def rendered(template: Template, variables: Variables, max_text: int = MAX_TEXT) -> str:
     """Return the text that a template makes. Raises `TemplateError` with the file and the line of a mistake."""
+    return "".join(generated(template, compiled(template), variables, max_text))
+
+
+def generated(template: Template, code: CompiledTemplate, variables: Variables, max_text: int) -> Iterator[str]:
+    """Yield the pieces of the text as the template writes them. Raises `TemplateError` as `rendered` does."""
     values = {each.name: getattr(variables, each.name) for each in fields(variables)}
     try:
-        return _bounded(compiled(template).generate(values), max_text)
+        yield from _bounded(code.generate(values), max_text)
     except SecurityError as error:
         place = _place_of(template, error.__traceback__)
         raise TemplateError(f"{place}: {error}; templates are rendered in a sandbox: leave it out") from error
@@ -67,23 +72,22 @@ def rendered(template: Template, variables: Variables, max_text: int = MAX_TEXT)
         raise TemplateError(f"{place}: {_OBJECT.sub(_named, str(error))}") from error
 
 
-def _bounded(pieces: Iterable[str], max_text: int) -> str:
-    kept: list[str] = []
+def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
     room = max_text
     for piece in pieces:
         room -= len(piece)
         if room < 0:
             raise ValueError(f"the text is longer than {max_text} characters")
-        kept.append(piece)
-    text = "".join(kept)
-    text.encode()  # otherwise the write fails later, without the template's name in the error
-    return text
+        if not piece.isascii():
+            piece.encode()  # otherwise the write fails later, without the template's name in the error
+        yield piece
 
 
-class _Sandbox(SandboxedEnvironment):
+class Sandbox(SandboxedEnvironment):
     """Jinja's sandbox, with faster access to the attributes of servers and settings."""
 
     def getattr(self, obj: Any, attribute: str) -> Any:  # noqa: ANN401  Jinja's signature
+        """Read an attribute for a template."""
         if type(obj) in _OPEN and attribute[:1] != "_":
             try:
                 return getattr(obj, attribute)
@@ -92,9 +96,9 @@ class _Sandbox(SandboxedEnvironment):
         return super().getattr(obj, attribute)
 
 
-def _environment(load: Callable[[str], tuple[str, str, None] | None]) -> SandboxedEnvironment:
+def _environment(load: Callable[[str], tuple[str, str, None] | None], kind: type[Sandbox] = Sandbox) -> Sandbox:
     """Return the Jinja environment of a template; `load` returns text and path of an included file by its name."""
-    environment = _Sandbox(
+    environment = kind(
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -108,7 +112,11 @@ def _environment(load: Callable[[str], tuple[str, str, None] | None]) -> Sandbox
 
 @lru_cache(maxsize=_KEPT)
 def _compiled(
-    label: str, source: str, parts: tuple[tuple[str, str, str], ...], absent: tuple[tuple[str, str], ...]
+    label: str,
+    source: str,
+    parts: tuple[tuple[str, str, str], ...],
+    absent: tuple[tuple[str, str], ...],
+    kind: type[Sandbox],
 ) -> CompiledTemplate:
     texts = {name: (text, path) for name, text, path in parts}
 
@@ -116,7 +124,7 @@ def _compiled(
         found = texts.get(name)
         return None if found is None else (*found, None)
 
-    environment = _environment(load)
+    environment = _environment(load, kind)
     code = _code(environment, source, label)
     for text, path in texts.values():  # a mistake in a file is also found if no condition includes it yet
         _code(environment, text, path)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from types import SimpleNamespace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from rosterd.model import Balancer, Server
 
@@ -97,6 +97,18 @@ class Variables:
     wildcard_labels: tuple[int, ...]
     balancer: Balancer
     balancers: tuple[Balancer, ...]
+
+
+PLACEHOLDER: Final = "rosterd:servers"
+"""The name in the `server` line that stands for all servers of a service."""
+
+
+class Separated(NamedTuple):
+    """The text around the server lines, and the lines; neither counts if there is an `obstacle` to separating them."""
+
+    obstacle: str
+    frame: str
+    lines: str
 
 
 NAMES_IN_TEMPLATE = {

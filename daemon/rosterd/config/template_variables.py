@@ -184,7 +184,7 @@ def _defaults_name(service: ServiceSettings) -> str:
     No service can have this name, since it has a colon.
     """
     check = service.check
-    request = check.method, check.path, check.host, check.status, check.send, check.expect
+    request = check.method, check.path, bool(check.host), check.status, check.send, check.expect
     options = service.balance, service.retry_on, service.retries, check.timeout_s, *request
     return f"{service.mode}:{blake2b(repr(options).encode(), digest_size=4).hexdigest()}"
 

@@ -23,6 +23,7 @@ from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.events.journal import Journal
+from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.parts import Surroundings
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import HAProxyState
@@ -47,7 +48,8 @@ async def build_edits(
         settings = without_https(settings)
     rollout = await first_rollout(settings, text, renderer)
     combine = partial(combine_edit, renderer, rollout)
-    return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit)
+    vet = partial(check_server_lines, renderer)
+    return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit, vet)
 
 
 def build_surroundings(

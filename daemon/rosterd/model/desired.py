@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from rosterd.model.server import Backend, ServerKey
-from rosterd.model.text import Contents, Options, ServerText
+from rosterd.model.text import Contents, ServerText
 
 
 @dataclass(frozen=True)
@@ -16,16 +16,14 @@ class Desired:
 
     `structure` is a digest of everything that is not a member's server line: two texts with equal digests differ in
     members' servers at most. `written` is the whole configuration, each server with all its options. `contents` is the
-    parsed text; None if only servers are compared. `is_predicted` says that the text was made from an earlier one and
-    has yet to be compared with what the template makes; `excerpt` is then the text with only the servers that differ
-    from the earlier one. The `forced` servers take traffic whatever their health checks say.
+    parsed text; None if only servers are compared. `excerpt` has the sections of the servers that differ from the state
+    before, with only their lines. The `forced` servers take traffic whatever their health checks say.
     """
 
     structure: str
     backends: tuple[Backend, ...]
     written: str | ServerText
     contents: Contents | None = None
-    is_predicted: bool = field(default=False, compare=False)
     excerpt: str = field(default="", compare=False, repr=False)
     forced: frozenset[ServerKey] = frozenset()
 
@@ -58,13 +56,3 @@ class Desired:
         if self.contents is None:
             return ()
         return tuple(key for key in self.keys if key not in self.contents.options)
-
-    def after(
-        self, backends: tuple[Backend, ...], written: ServerText, options: Mapping[ServerKey, Options], excerpt: str
-    ) -> Desired:
-        """Return the predicted state with these servers; each one that differs has a line with `options`."""
-        contents = replace(self.contents, options=options) if self.contents else None
-        found = Desired(self.structure, backends, written, contents, is_predicted=True, excerpt=excerpt)
-        if not self.omitted:
-            vars(found)["omitted"] = ()  # it would otherwise be computed from all servers
-        return found

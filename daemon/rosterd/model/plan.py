@@ -125,6 +125,10 @@ class RemoveServer:
     name: str
 
 
+CHECK_HOST = ":CHECK"
+"""Behind the name of a service, the key in the map whose value is the Host header of its health check."""
+
+
 @dataclass(frozen=True, slots=True)
 class HostChange:
     """Have a host lead to `service` in the map at `path`, as a new one or to another service than before; or remove it.

@@ -18,7 +18,7 @@ from functools import partial
 import structlog
 
 from rosterd.config.blueprint import Blueprint, template_servers_in
-from rosterd.config.renderer import Renders
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.rollout import Rollout
 from rosterd.errors import TemplateError
 from rosterd.members.table import Table
@@ -73,12 +73,11 @@ class Decider:
         membership: Membership,
         haproxy: HAProxyState,
         rollout: Rollout,
-        renderer: Renders,
+        renderer: IncrementalRenderer,
         steps: LongSteps,
         clock: Callable[[], float],
-        again: Callable[[], object],
     ) -> None:
-        """Connect the parts; nothing is decided yet. `again` requests a further turn."""
+        """Connect the parts; nothing is decided yet."""
         self.decision: Decision | None = None
         """The newest decision by proven settings; None before the first."""
         self.outcome: Outcome | None = None
@@ -95,10 +94,8 @@ class Decider:
         self._renderer = renderer
         self._steps = steps
         self._clock = clock
-        self._again = again
         self._failure: _Failure | None = None
         self._stand_in: Outcome | None = None
-        self._inexact: Outcome | None = None
         """An outcome whose predicted text differs from the one that the template makes."""
         self._guard_overridden = False
         self._desired_before: Desired | None = None
@@ -184,7 +181,7 @@ class Decider:
 
     async def decide(self, blueprint: Blueprint, now: float) -> Outcome:
         """Return the desired state by `blueprint`; TemplateError when its template fails with these servers."""
-        last = self._valid(self.outcome)
+        last = self.outcome
         if last is not None and last.blueprint != blueprint:
             self._steps.note(len(last.table.entries))
         blueprint, view = await self._steps.run(partial(self._inputs, blueprint, now))
@@ -257,7 +254,7 @@ class Decider:
         if not self._rollout.is_on_trial(outcome.blueprint):
             return outcome
         good = self._rollout.last_good_or_candidate.beside(outcome.table, self.own_address)
-        last = self._valid(self._stand_in)
+        last = self._stand_in
         own = good.listens_at(self._own_addresses)
         own_servers, tracked = good.template_servers, good.tracked_services
         view = replace(outcome.view, own=own, template_servers=own_servers, tracked_services=tracked)
@@ -268,17 +265,6 @@ class Decider:
         except TemplateError:
             self._stand_in = None
         return self._stand_in
-
-    async def is_exact(self, outcome: Outcome) -> bool:
-        """Return whether the outcome's text is what the template makes; if it is not, the next turn renders it."""
-        if await self._renderer.is_exact(outcome.blueprint, outcome.desired):
-            return True
-        self._inexact = outcome
-        self._again()
-        return False
-
-    def _valid(self, outcome: Outcome | None) -> Outcome | None:
-        return None if outcome is self._inexact else outcome
 
     async def _desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""

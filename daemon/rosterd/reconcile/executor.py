@@ -11,7 +11,6 @@ Rules:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
@@ -20,10 +19,10 @@ import structlog
 
 from rosterd.config.blueprint import Blueprint, is_of_blueprint
 from rosterd.config.good_template import GoodTemplate
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.probation import Probation
-from rosterd.config.renderer import Renders
 from rosterd.config.rollout import Rollout
-from rosterd.errors import ProxyError, ReloadFailed, TemplateError
+from rosterd.errors import ProxyError, ReloadFailed
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Wait
 from rosterd.proxy.installer import Applied
 from rosterd.reconcile.decider import Decider
@@ -63,7 +62,7 @@ class Executor:
     haproxy: HAProxyState
     rollout: Rollout
     probation: Probation
-    renderer: Renders
+    renderer: IncrementalRenderer
     good_template: GoodTemplate
     observer: Observer
     next_look: NextLook
@@ -123,9 +122,6 @@ class Executor:
         if outcome is None or not self.file_sync.is_pending:
             return
         proven = await self.decider.proven(outcome, self.clock())
-        if proven is not None and not await self.decider.is_exact(proven):
-            with suppress(TemplateError):  # the file keeps the last servers that the template could be rendered with
-                proven = await self.decider.decide(proven.blueprint, self.clock())
         if proven is not None:
             await self.file_sync.follow_on_stop(proven)
 
@@ -134,8 +130,6 @@ class Executor:
         blueprint = outcome.blueprint
         if not self.rollout.is_on_trial(blueprint) or blueprint == self._accepted:
             return True
-        if not await self.decider.is_exact(outcome):
-            return False
         if not await self.file_sync.is_accepted(outcome):
             self.wakeup.set("rejection")
             return False
@@ -207,8 +201,6 @@ class Executor:
         if await self.reloader.has_to_wait(plan):
             return  # changes at run time go on, and need not wait for the file
         await self.file_sync.settle()
-        if not await self.decider.is_exact(outcome):
-            return
         trace = self.journal.part()
         self.planner.expect_new_worker()
         aside = None

@@ -14,7 +14,7 @@ Rules:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 import structlog
@@ -47,13 +47,12 @@ class FileSync:
         file: ConfigFile,
         installer: Installer,
         warnings: KnownWarnings,
-        is_exact: Callable[[Outcome], Awaitable[bool]],
         again: Callable[[], object],
         clock: Callable[[], float],
     ) -> None:
         """Start with a file of unknown content; `clock` is monotonic seconds.
 
-        `is_exact` says whether the text of an outcome is what the template makes. `again` requests a further turn.
+        `again` requests a further turn.
         """
         self.generation: Generation | None = None
         """What the file says, of all that was ever desired; None while that is not known."""
@@ -64,7 +63,6 @@ class FileSync:
         self._file = file
         self._installer = installer
         self._warnings = warnings
-        self._is_exact = is_exact
         self._again = again
         self._clock = clock
         self._debounce = Debounce(_pace(attempts.pace))
@@ -207,9 +205,7 @@ class FileSync:
             self._again()
 
     async def _write(self, outcome: Outcome) -> bool:
-        """Write the text if it is what the template makes, and HAProxy accepts it; return whether the file has it."""
-        if not await self._is_exact(outcome):
-            return False
+        """Write the text if HAProxy accepts it; return whether the file has it."""
         text = outcome.text
         followed = await self._attempts.run(outcome, self._installer.follow(text), None)
         if followed is None:

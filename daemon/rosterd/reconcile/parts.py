@@ -11,8 +11,8 @@ from typing import Any
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.good_template import GoodTemplate
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.probation import Probation
-from rosterd.config.renderer import Renders
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.known_warnings import KnownWarnings
 from rosterd.proxy.installer import Installer
@@ -56,7 +56,7 @@ class Surroundings:
     pid: int
     edits: Edits
     good_template: GoodTemplate
-    renderer: Renders
+    renderer: IncrementalRenderer
     file: ConfigFile
     runtime: HAProxySocket
     installer: Installer
@@ -127,7 +127,6 @@ class Loop:
             renderer=self.around.renderer,
             steps=self._steps,
             clock=self._clock,
-            again=self.wakeup.set_again,
         )
 
     @cached_property
@@ -213,7 +212,6 @@ class Loop:
             file=self.around.file,
             installer=self.around.installer,
             warnings=self._warnings,
-            is_exact=self.decider.is_exact,
             again=self.wakeup.set_again,
             clock=self._clock,
         )

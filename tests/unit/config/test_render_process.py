@@ -22,7 +22,7 @@ def answers(*requests: tuple[Template, tuple[Variables, ...], int]) -> list[tupl
     ours, theirs = socket.socketpair()
     with ours, theirs:
         for request in requests:
-            pickled = pickle.dumps(request)
+            pickled = pickle.dumps((*request, None))
             ours.sendall(LENGTH.pack(len(pickled)) + pickled)
         ours.shutdown(socket.SHUT_WR)
         serve(theirs)

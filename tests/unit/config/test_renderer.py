@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import resource
 import signal
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -22,7 +20,6 @@ from rosterd.policy import View
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from tests.support.members import record, table_of
 from tests.support.rendering import InProcessRenderer, outcome_of, rendering_processes
-from tests.support.waiting import until
 
 MARK = "description rosterd:{{ structure }}\n"
 
@@ -121,29 +118,6 @@ async def test_process_killed_for_its_processor_time_is_an_error_of_the_template
         assert (await renderer.blueprint(Settings(), Template("t.j2", MARK))).structure != ""
 
 
-async def test_text_that_no_change_waits_for_is_rendered_by_a_forked_process() -> None:
-    """Texts for changes do not wait for it. Cancelling it does not affect other requests."""
-    others = set(rendering_processes(os.getpid()))
-    without_end = "{% for i in range(99999) %}{% for j in range(99999) %}{% endfor %}{% endfor %}"
-    with closing(Renderer()) as renderer:
-        blueprint = await renderer.blueprint(Settings(), Template("t.j2", MARK))
-        (process,) = set(rendering_processes(os.getpid())) - others
-        variables, text = blueprint.variables(()), await renderer.configuration(blueprint, blueprint.variables(()))
-        long = replace(blueprint, template=Template("long.j2", without_end))
-        cancelled = asyncio.create_task(renderer.configuration_apart(long, variables))
-        await until(lambda: len(rendering_processes(process)) > 0)
-        assert await renderer.configuration(blueprint, variables) == text
-        assert await renderer.configuration_apart(blueprint, variables) == text
-        assert not cancelled.done()
-        cancelled.cancel()
-        assert await renderer.configuration(blueprint, variables) == text
-        assert set(rendering_processes(os.getpid())) - others == {process}
-        os.kill(process, signal.SIGKILL)
-        assert await renderer.configuration_apart(blueprint, variables) == text, (
-            "a new process renders it if there is none to fork"
-        )
-
-
 async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer: Renderer) -> None:
     """Tests of the loop render without a separate process."""
     source = "{% for server in services[0].servers %}server {{ server.name }}\n{% endfor %}"
@@ -151,6 +125,8 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     view, in_process = View(served={}, answering={}, health_score=0), InProcessRenderer()
     outcome = outcome_of(table_of(record("web-1")), blueprint, view, 0.0)
     assert outcome.desired == await renderer.desired(blueprint, outcome.decision.backends)
+    request = blueprint, blueprint.variables(outcome.decision.backends), frozenset({"nodes"})
+    assert await in_process.separated(*request, has_frame=True) == await renderer.separated(*request, has_frame=True)
     aside = outcome.aside()
     assert await in_process.configuration(blueprint, aside) == await renderer.configuration(blueprint, aside)
 

@@ -277,7 +277,7 @@ class TestDefaults:
         ("changed", "is_shared"),
         [
             ({"name": "x", "server_maxconn": 7, "check": CheckSettings(interval_s=9, rise=1)}, True),
-            ({"hosts": ("x",)}, False),
+            ({"hosts": ("x",)}, True),
             ({"retry_on": "none"}, False),
             ({"retries": 2}, False),
             ({"balance": "leastconn"}, False),

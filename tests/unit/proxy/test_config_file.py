@@ -13,7 +13,7 @@ import pytest
 from rosterd.errors import ConfigFileError
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.settings import ProxySettings
+from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.system.whole_file import place_beside
 
 
@@ -230,7 +230,7 @@ def test_failed_write_leaves_the_old_file(file: ConfigFile) -> None:
 def test_failed_flush_leaves_file_and_host_map(file: ConfigFile, monkeypatch: pytest.MonkeyPatch) -> None:
     """Some network disks report only then that they are full. HAProxy may start at any time, and needs both."""
     path = f"{file.path}.hosts"
-    one, two = (with_hosts(f"use {path}\n", path, [(host, "shop")]) for host in "ab")
+    one, two = (with_hosts(f"use {path}\n", path, [ServiceSettings(name="shop", hosts=(host,))]) for host in "ab")
     file.write(one)
 
     def refuse_text(descriptor: int) -> None:
@@ -277,7 +277,7 @@ def test_mounted_file_is_written_in_place(file: ConfigFile) -> None:
 def test_host_map_matches_the_installed_text(file: ConfigFile) -> None:
     """The map exists before HAProxy checks the first text. A candidate does not change it, and a start repairs it."""
     path = f"{file.path}.hosts"
-    one, two = (with_hosts(f"use {path}\n", path, [(host, "shop")]) for host in "ab")
+    one, two = (with_hosts(f"use {path}\n", path, [ServiceSettings(name="shop", hosts=(host,))]) for host in "ab")
     file.discard(file.write_candidate(one))
     assert Path(path).read_text() == "a shop\n"
     file.write(one)

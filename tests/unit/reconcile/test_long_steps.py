@@ -15,14 +15,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import rosterd
-from rosterd.config.blueprint import Blueprint
-from rosterd.model import Backend, Desired, MemberRecord
+from rosterd.model import MemberRecord
 from rosterd.reconcile.long_steps import LongSteps
 from rosterd.system.apart import MAX_AT_ONCE
 from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
 from tests.support.members import clusters, record
-from tests.support.rendering import desired_of
+from tests.support.rendering import InProcessRenderer
 
 T = TypeVar("T")
 
@@ -84,9 +83,8 @@ def test_turns_have_the_same_results_with_and_without_threads(replies: list[list
 class RendererApart(ScriptedRenderer):
     """Renders in a thread, in place of the process that the daemon uses."""
 
-    async def desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
-        """Return the desired state with these servers."""
-        return await asyncio.to_thread(desired_of, blueprint, backends)
+    async def separated(self, *arguments, **options):
+        return await asyncio.to_thread(asyncio.run, InProcessRenderer().separated(*arguments, **options))
 
 
 class Rounds:

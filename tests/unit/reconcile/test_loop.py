@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.errors import ConfigRefused, SerfUnreachable
-from rosterd.model import AdminState, Nothing, Reload, Runtime, Snapshot
+from rosterd.model import AdminState, Reload, Runtime, Snapshot
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, Loop, blueprint, loop_beside_haproxy
 from tests.support.members import record
@@ -423,25 +423,3 @@ async def test_unreadable_configuration_file_is_an_error_and_not_absent(loop: Lo
     assert sync.has_file
     assert (sync.text_on_disk(), sync.good_text()) == (None, None)
     assert str(loop.haproxy.config) in loop.report().action_error
-
-
-async def test_text_that_was_predicted_wrongly_is_never_written(tmp_path: Path) -> None:
-    """The template writes another line from the sixth server on. The daemon finds that before it writes the file."""
-    grows = "{% if services[0].servers | length > 5 %}backend many\n    fullconn 7\n{% endif %}"
-    async with loop_beside_haproxy(tmp_path, SETTINGS, addition=grows, min_servers=1) as loop:
-        members = [record(f"web-{number}", f"10.0.0.{number}") for number in range(1, 8)]
-        for count in range(1, 6):
-            loop.members(*members[:count])
-            await loop.turns(4, step_s=5.0)
-        assert "backend many" not in loop.haproxy.config.read_text()
-        loop.members(*members[:6])
-        await loop.turns(2)
-        outcome = loop.controller.decider.outcome
-        assert outcome is not None
-        assert outcome.desired.is_predicted
-        assert "web-6" in served(loop)
-        await loop.turns(6, step_s=5.0)
-        text = loop.haproxy.config.read_text()
-        assert "backend many" in text
-        assert "server web-6 " in text
-        assert isinstance(loop.report().planned.plan, Nothing)

@@ -6,25 +6,33 @@ together. The map file is made of them. HAProxy reads it when it starts, and tak
 - A text whose template does not name the map file has no such comments, and needs no map.
 - `*.example.org` is `example.org:*` in the map. HAProxy makes this key of a name by a few converters, and no client can
   send it, because a Host header is read without its port.
+- `SERVICE:CHECK` has the Host header of a health check, so that it too changes without a reload. Clients' names are
+  looked up in lower case.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from rosterd.model import HostChange
+from rosterd.model.plan import CHECK_HOST
+from rosterd.settings import ServiceSettings
 
 _HEADING = "# Host names and their services, which HAProxy reads from the map beside this file.\n"
 _MARK = "#@ "
 _LINE = re.compile(rf"(?m)^{_MARK}(\S+ \S+)$")
 
 
-def with_hosts(text: str, path: str, hosts: Iterable[tuple[str, str]]) -> str:
-    """Return the configuration with its host names; `hosts` are pairs of a name or wildcard and its service."""
+def with_hosts(text: str, path: str, services: Sequence[ServiceSettings]) -> str:
+    """Return the configuration with the host names of these services, which have their effective values."""
     if path not in text:
         return text
-    return "".join((text, "\n", _HEADING, *(f"{_MARK}{_key(host)} {service}\n" for host, service in hosts)))
+    pairs = [(_key(host), each.name) for each in services for host in each.hosts]
+    if CHECK_HOST in text:
+        hosts = ((each.name, each.check.host) for each in services)
+        pairs[:0] = ((f"{name}{CHECK_HOST}", host) for name, host in hosts if host and host != "localhost")
+    return "".join((text, "\n", _HEADING, *(f"{_MARK}{key} {value}\n" for key, value in pairs)))
 
 
 def map_of(text: str) -> str | None:

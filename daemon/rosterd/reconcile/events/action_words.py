@@ -18,10 +18,14 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
+from rosterd.model.plan import CHECK_HOST
 
 
 def in_words(action: Action) -> str:
     """Return the server and what becomes of it, such as `nodes/web-1 weight 100`."""
+    if isinstance(action, HostChange) and action.name.endswith(CHECK_HOST):
+        host = "the default host" if action.command == "del" else f"host {action.service}"
+        return f"health checks of {action.name.removesuffix(CHECK_HOST)} use {host}"
     if isinstance(action, HostChange):
         return f"host {action.host} {'removed' if action.command == 'del' else f'leads to {action.service}'}"
     if isinstance(action, AddBackend | RemoveBackend):

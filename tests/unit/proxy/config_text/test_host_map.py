@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from rosterd.model import HostChange
 from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of, with_hosts
+from rosterd.settings import ServiceSettings
 
 PATH = "/etc/haproxy.cfg.hosts"
 TEXT = f"frontend f\n    use_backend %[req.hdr(host),map_str({PATH})]\n"
 
 
+def service(name, *hosts):
+    return ServiceSettings(name=name, hosts=hosts)
+
+
 def test_host_map_is_read_back_from_the_text() -> None:
-    text = with_hosts(TEXT, PATH, [("Shop.example.org", "shop"), ("*.example.org", "other")])
+    text = with_hosts(TEXT, PATH, [service("shop", "Shop.example.org"), service("other", "*.example.org")])
     assert text.startswith(TEXT)
     assert map_of(text) == "shop.example.org shop\nexample.org:* other\n"
     assert hosts_in(text) == {"shop.example.org": "shop", "example.org:*": "other"}
@@ -22,7 +27,7 @@ def test_text_without_hosts_has_an_empty_map() -> None:
 
 
 def test_text_that_does_not_use_the_map_is_unchanged() -> None:
-    assert with_hosts("global\n", PATH, [("a", "b")]) == "global\n"
+    assert with_hosts("global\n", PATH, [service("b", "a")]) == "global\n"
     assert map_of("global\n#@ a b\n") is None
     assert hosts_in("global\n#@ a b\n") == {}
 

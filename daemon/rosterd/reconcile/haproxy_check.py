@@ -7,7 +7,11 @@ from collections.abc import Sequence
 
 from rosterd.certificates.changes import Copies, changes_of_copies
 from rosterd.certificates.copies import write_copies
-from rosterd.errors import ConfigRefused, ProxyError
+from rosterd.config.blueprint import Blueprint
+from rosterd.config.renderer import Renders
+from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.errors import ConfigRefused, ProxyBinaryError, ProxyError, TemplateError
+from rosterd.model import Server
 from rosterd.proxy.check_directory import mirror_of
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
@@ -41,9 +45,34 @@ async def check_text(proxy: ProxySettings, text: str, template: str, copies: Cop
         raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template)) from None
 
 
-async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, ...]:
-    master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
-    seen = master.process_context()
+async def check_server_lines(renderer: Renders, blueprint: Blueprint) -> None:
+    """Raise `TemplateError` if HAProxy refuses the template's server lines, which a service without members lacks.
+
+    The usual check before a reload reports all other mistakes.
+    """
+    settings = blueprint.settings
+
+    async def refusal(servers: tuple[Server, ...]) -> str:
+        text = (await renderer.desired(blueprint, in_each_service(settings.services, servers))).text
+        try:
+            await _validate(settings.proxy, text, {})
+        except ConfigRefused as refused:
+            return explain(str(refused), str(settings.proxy.config_file), text, blueprint.template.source)
+        except (ProxyBinaryError, OSError):
+            pass
+        return ""
+
+    if (why := await refusal(SAMPLES)) and not await refusal(()):
+        raise TemplateError(f"{blueprint.template.label}: HAProxy refuses the text with sample servers: {why}")
+
+
+def _master(proxy: ProxySettings) -> Master:
+    return Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
+
+
+async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tuple[str, ...], str]:
+    """Run `haproxy -c`; return its warnings, and the text with the paths that were used."""
+    seen = _master(proxy).process_context()
     with mirror_of(proxy.config_file.parent) as directory:
         if str(proxy.tls_dir) in text:
             # The copies are the daemon's, and those of new certificates may not exist yet.
@@ -63,6 +92,13 @@ async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, 
             shown_as=proxy.config_file,
             directory=None if seen is None else seen.directory,
         )
+    return warnings, text
+
+
+async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, ...]:
+    warnings, text = await _validate(proxy, text, copies)
+    master = _master(proxy)
+    seen = master.process_context()
     try:
         version = (await master.processes()).version
     except ProxyError:

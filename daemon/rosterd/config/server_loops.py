@@ -1,0 +1,158 @@
+"""Renders the server lines of a template apart from the rest, where that provably gives the same text.
+
+Pure; it runs in the rendering process. A template is separable if `service.servers` is only tested for emptiness and
+looped over, once, with one `server` line for each server, and if no state passes from one iteration to the next. Then
+the text around the loops depends only on which services have servers, and each line only on its own server.
+
+The template runs unchanged, with a stand-in for `service.servers` that refuses any other use. State is excluded by
+reading the syntax tree. Whatever is refused is rendered whole instead, so a refusal costs only time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NoReturn
+
+from jinja2 import nodes
+
+from rosterd.config.template import Template
+from rosterd.config.template_engine import Sandbox, compiled, generated
+from rosterd.config.template_types import PLACEHOLDER, Separated, ServiceView, Variables
+from rosterd.errors import TemplateError
+from rosterd.model import Server
+
+_STATEFUL: Final = frozenset({"namespace", "cycler", "joiner"})
+_MUTATORS: Final = frozenset(
+    {"append", "extend", "insert", "pop", "popitem", "remove", "clear", "reverse", "sort", "update", "setdefault"}
+    | {"changed"}
+)
+_LAZY: Final = frozenset(
+    {"map", "select", "reject", "selectattr", "rejectattr", "unique", "batch", "slice", "items", "reverse"}
+)
+"""Filters that return an iterator, which is state if it is kept in a variable."""
+
+
+class _Inseparable(Exception):
+    pass
+
+
+def separated(
+    template: Template, variables: Variables, nonempty: Container[str], max_text: int, *, has_frame: bool
+) -> Separated:
+    """Return the lines of the servers in `variables`; `nonempty` are the services that have any, these or others.
+
+    Without `has_frame`, the sections of services without a server in `variables` are skipped.
+    """
+    run = _Run()
+    services = tuple(
+        replace(each, servers=_Servers(run, each, each.name in nonempty, has_frame))  # type: ignore[arg-type]
+        for each in variables.services
+    )
+    try:
+        for piece in generated(
+            template, compiled(template, _Separating), replace(variables, services=services), max_text
+        ):
+            run.pieces.append(piece)
+    except (_Inseparable, TemplateError) as error:
+        run.obstacle = run.obstacle or str(error)
+    lines = [line for each in variables.services for line in run.lines.get(each.name, ())]
+    if len(lines) != sum(len(each.servers) for each in variables.services):
+        run.obstacle = run.obstacle or "a service's servers are not written by a loop of their own"
+    return Separated(run.obstacle, "".join(run.pieces) if has_frame else "", "".join(lines))
+
+
+@dataclass(slots=True)
+class _Run:
+    """The output so far. Jinja yields each piece before it goes on, so a loop knows which pieces are its own."""
+
+    pieces: list[str] = field(default_factory=list)
+    lines: dict[str, list[str]] = field(default_factory=dict)
+    is_in_loop: bool = False
+    obstacle: str = ""
+
+    def refuse(self, why: str) -> NoReturn:
+        self.obstacle = self.obstacle or why  # some tests of Jinja swallow exceptions
+        raise _Inseparable(why)
+
+    def loop(self, service: ServiceView) -> Iterator[Server]:
+        if self.is_in_loop or service.name in self.lines:
+            self.refuse(f"there are several loops over the servers of {service.name}")
+        self.is_in_loop, self.lines[service.name], begin = True, [], len(self.pieces)
+        for server in service.servers:
+            yield server
+            line = "".join(self.pieces[begin:])
+            del self.pieces[begin:]
+            if line.split(None, 2)[:2] != ["server", server.name] or line.find("\n") != len(line) - 1:
+                self.refuse("the loop over service.servers does not write exactly one `server` line for each")
+            self.lines[service.name].append(line)
+        self.pieces.append(f"server {PLACEHOLDER} {service.name}\n")
+        self.is_in_loop = False
+
+
+class _Servers:
+    """Stands in for `service.servers`."""
+
+    def __init__(self, run: _Run, service: ServiceView, has_any: bool, has_frame: bool) -> None:  # noqa: FBT001
+        self._run, self._service, self._has_any = run, service, has_any
+        self._is_skipped = not (has_frame or service.servers)
+
+    def __bool__(self) -> bool:
+        return self._has_any
+
+    def _refuse(self, *_: object) -> NoReturn:
+        self._run.refuse("service.servers is used by a filter, an index, or a loop that reads `loop`")
+
+    __iter__ = __len__ = __getitem__ = __contains__ = __getattr__ = __eq__ = __hash__ = __repr__ = _refuse
+
+
+# The two filters that `_Separating` inserts.
+
+
+def _each(value: object) -> object:
+    if not isinstance(value, _Servers):
+        return value
+    return value._run.loop(value._service) if value else ()  # noqa: SLF001  hidden from templates, not from this module
+
+
+def _is_wanted(value: object) -> bool:
+    servers = value.servers if isinstance(value, ServiceView) else None
+    return not (isinstance(servers, _Servers) and servers._is_skipped)  # noqa: SLF001  as above
+
+
+class _Separating(Sandbox):
+    """Compiles each file so that its loops pass through the filters above."""
+
+    def compile(self, source: Any, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401  Jinja's signature
+        self.filters.update(rosterd_each=_each, rosterd_is_wanted=_is_wanted)
+        tree = self.parse(source)
+        _refuse_state(tree, tree, in_loop=False)
+        for loop in list(tree.find_all(nodes.For)):
+            if (
+                not loop.recursive
+                and loop.test is None
+                and all(name.name != "loop" for name in loop.find_all(nodes.Name))
+            ):
+                loop.iter = _filtered(loop.iter, "rosterd_each")
+            if isinstance(loop.target, nodes.Name):
+                is_wanted = _filtered(nodes.Name(loop.target.name, "load"), "rosterd_is_wanted")
+                loop.body = [nodes.If(is_wanted, loop.body, [], [])]
+        return super().compile(tree.set_lineno(1).set_environment(self), *arguments, **options)
+
+
+def _filtered(value: nodes.Node, name: str) -> nodes.Filter:
+    return nodes.Filter(value, name, [], [], None, None)
+
+
+def _refuse_state(node: nodes.Node, parent: nodes.Node, *, in_loop: bool) -> None:
+    match node:
+        case nodes.Name(name=name) if name in _STATEFUL or (name == "loop" and not in_loop):
+            raise _Inseparable(f"line {node.lineno} uses `{name}`")
+        case nodes.Getattr(attr=name) if name in _MUTATORS:
+            raise _Inseparable(f"line {node.lineno} uses `{name}`")
+        case nodes.Filter(name=name) if name in _LAZY and not isinstance(parent, nodes.For | nodes.Filter):
+            raise _Inseparable(f"line {node.lineno} keeps the result of `{name}` without `| list`")
+    for child in node.iter_child_nodes():
+        # A block or an included file can read the `loop` of a loop that does not mention it.
+        is_inside = any(child is each for each in node.body) if isinstance(node, nodes.For) else False
+        _refuse_state(child, node, in_loop=is_inside or (in_loop and not isinstance(node, nodes.Block)))
