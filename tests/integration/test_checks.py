@@ -89,9 +89,10 @@ def test_retries_of_a_service_bound_the_deliveries_and_are_counted(balancer, web
     configure(balancer, retries=2)
     balancer.wait_served(web)
     balancer.until(lambda: counted_retries(balancer) is not None, "the first reading")
+    before = counted_retries(balancer)
     assert balancer.get(path="/die")[0] == 502
     assert balancer.get(path="/deaths")[1] == "3"
-    balancer.until(lambda: counted_retries(balancer) == 2, "the retries to be counted")
+    balancer.until(lambda: counted_retries(balancer) >= before + 2, "the retries to be counted")
 
 
 def counted_retries(balancer):

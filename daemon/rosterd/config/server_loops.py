@@ -17,7 +17,7 @@ from typing import Any, Final, NoReturn
 from jinja2 import nodes
 
 from rosterd.config.template import Template
-from rosterd.config.template_engine import Sandbox, compiled, generated
+from rosterd.config.template_engine import Sandbox, generated
 from rosterd.config.template_types import PLACEHOLDER, Separated, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import Server
@@ -50,9 +50,7 @@ def separated(
         for each in variables.services
     )
     try:
-        for piece in generated(
-            template, compiled(template, _Separating), replace(variables, services=services), max_text
-        ):
+        for piece in generated(template, replace(variables, services=services), max_text, _Separating):
             run.pieces.append(piece)
     except (_Inseparable, TemplateError) as error:
         run.obstacle = run.obstacle or str(error)

@@ -55,14 +55,16 @@ def compiled(template: Template, kind: type[Sandbox] | None = None) -> CompiledT
 
 def rendered(template: Template, variables: Variables, max_text: int = MAX_TEXT) -> str:
     """Return the text that a template makes. Raises `TemplateError` with the file and the line of a mistake."""
-    return "".join(generated(template, compiled(template), variables, max_text))
+    return "".join(generated(template, variables, max_text))
 
 
-def generated(template: Template, code: CompiledTemplate, variables: Variables, max_text: int) -> Iterator[str]:
+def generated(
+    template: Template, variables: Variables, max_text: int, kind: type[Sandbox] | None = None
+) -> Iterator[str]:
     """Yield the pieces of the text as the template writes them. Raises `TemplateError` as `rendered` does."""
     values = {each.name: getattr(variables, each.name) for each in fields(variables)}
     try:
-        yield from _bounded(code.generate(values), max_text)
+        yield from _bounded(compiled(template, kind).generate(values), max_text)
     except SecurityError as error:
         place = _place_of(template, error.__traceback__)
         raise TemplateError(f"{place}: {error}; templates are rendered in a sandbox: leave it out") from error
