@@ -218,7 +218,8 @@ class Observer:
             return
         with suppress(ProxyError):
             question = status_question(islice(self._failing.values(), MAX_ASKED))
-            self.check_statuses = statuses_in(await self._runtime.ask(question))
+            known = {**self.check_statuses, **statuses_in(await self._runtime.ask(question))}
+            self.check_statuses = {key: status for key, status in known.items() if key in self._failing}
 
 
 def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:

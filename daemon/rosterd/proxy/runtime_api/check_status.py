@@ -43,6 +43,6 @@ def status_question(ids: Iterable[int]) -> str:
 
 
 def statuses_in(text: str) -> Mapping[ServerKey, str]:
-    """Parse the answer to `status_question`. Raises `ProxyGarbled`."""
+    """Parse the answer to `status_question`; a check that is running has no status. Raises `ProxyGarbled`."""
     rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname", "check_code"), numbers=("sid",))
-    return {(service, server): code for service, server, code, _ in rows if code}
+    return {(service, server): code for service, server, code, _ in rows if code not in ("", "0")}
