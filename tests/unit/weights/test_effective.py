@@ -15,8 +15,7 @@ from rosterd.settings import ServiceSettings
 from rosterd.weights import effective
 from rosterd.weights.effective import MAX_WEIGHT, Facts, Reason, Weights, weigh
 from rosterd.weights.ejection import Ejection
-from tests.unit.weights.test_panic_mode import ERROR, REFUSED, seen
-from tests.unit.weights.test_zones import FOUR_AND_FOUR, NAMES, UP, entry, inputs, server, weights
+from tests.support.weights import FOUR_AND_FOUR, NAMES, UP, entry, inputs, server, weights
 
 EJECTION = Ejection(10.0, 10.0, 1.0)
 
@@ -59,7 +58,7 @@ STEPS = st.lists(
         st.sampled_from([None, 0, 1, 100, 100, 256]),
         st.sampled_from([AdminState.READY] * 3 + [AdminState.MAINT]),
         st.sampled_from(Status),
-        st.sampled_from([CheckFailure.NONE, CheckFailure.NONE, ERROR, REFUSED]),
+        st.sampled_from([CheckFailure.NONE, CheckFailure.NONE, CheckFailure.STATUS, CheckFailure.REFUSED]),
         st.booleans(),
         st.floats(0, 5),
     ),
@@ -82,7 +81,7 @@ def test_invariants_hold_after_each_change(steps: list, balance: str, zone: str)
             facts,
             backend=facts.backend.with_servers(wanted, () if wanted else (name,)),
             entries={**facts.entries, name: entry(name, its_zone, status, weight)},
-            running={**facts.running, name: seen(name, failure)},
+            running={**facts.running, name: replace(UP, up=not failure, check_failure=failure)},
             outliers=with_changes(facts.outliers, {name: EJECTION} if is_outlier else {}, {name} & {*facts.outliers}),
         )
         # Another zone before makes the function visit all servers, with the same past.
