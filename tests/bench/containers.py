@@ -91,7 +91,7 @@ async def changes(shop: QuickStart, image: str, *, is_rosterd: bool) -> Column:
     )
     if is_rosterd:
         await measure("rolling deploy", lambda: deploy("1", 0), 2, "1")
-    await measure("broken new version", lambda: deploy("broken", 1), 2 if is_rosterd else 0, "1")
+    await measure("broken new version (Traefik: by `up -d`)", lambda: deploy("broken", 1), 2 if is_rosterd else 0, "1")
     return column
 
 
