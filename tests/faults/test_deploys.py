@@ -261,6 +261,26 @@ def test_roll_keeps_states_from_before_it_and_from_meanwhile(cluster: Cluster) -
     assert cluster.states() == {"web1": "maint", "web2": "maint", "web3": "drain"}
 
 
+def test_roll_leaves_a_node_drained_that_an_operator_drains_meanwhile(cluster: Cluster) -> None:
+    cluster.balancer()
+    cluster.webs(2)
+    command, began, go = cluster.gate()
+    rolling = cluster.spawn("roll", "--after", "web1", *command)
+    until(began.exists, "the command")
+    cluster.run("drain", "web2")
+    go.touch()
+    rolling.communicate(timeout=120)
+    assert (rolling.returncode, cluster.states()) == (0, {"web2": "drain"})
+
+
+def test_repeated_roll_stops_again_at_the_node_that_it_left_drained(cluster: Cluster) -> None:
+    cluster.balancer()
+    broken, *_ = cluster.webs(3)
+    cluster.run("drain", "web1")
+    broken.server.break_checks()
+    assert "0 of 3 nodes are done" in cluster.run("roll", "--wait", "5", "--", "true", code=10)
+
+
 def test_roll_restores_the_state_of_a_node_whose_agent_forgets_it(cluster: Cluster) -> None:
     balancer = cluster.balancer()
     old = cluster.web("web1-a", node="web1", state="maint", group="x")

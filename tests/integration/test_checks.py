@@ -24,6 +24,7 @@ def web(balancer):
 
 
 def configure(balancer, **service):
+    """The change must be one that needs a reload on every version."""
     worker = balancer.known_worker
     balancer.write_settings({"services": [{"name": "nodes", **service}]})
     balancer.wait_other_worker(worker)
@@ -75,13 +76,16 @@ def test_server_line_that_haproxy_refuses_is_rejected_before_there_is_a_member(b
 def test_check_goes_to_its_own_port_also_for_a_server_added_at_run_time(balancer):
     probe = WebServer.start()
     try:
-        configure(balancer, check={"port": probe.port, "interval_s": 0.2})
+        configure(balancer, check={"port": probe.port, "interval_s": 0.2, "timeout_s": 31})
         worker, node = balancer.known_worker, balancer.add_web(probe.address)
         balancer.wait_served(node)
         assert balancer.known_worker == worker
     finally:
         probe.kill()
-    balancer.until(lambda: "GET /: connection refused" in down_reason(balancer), "the check of the other port to fail")
+    balancer.until(
+        lambda: f"GET / on port {probe.port}: connection refused" in down_reason(balancer),
+        "the check of the other port to fail",
+    )
     balancer.remove(node)
 
 

@@ -1,6 +1,7 @@
 """With `wait_for_server_s`, requests wait for a server instead of getting 503."""
 
 import http.client
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -59,6 +60,15 @@ def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(b
     wait_until_waiting(balancer, 4)
     balancer.add_web()
     assert [each.result() for each in requests] == [200] * 4
+
+
+def test_request_of_a_client_that_left_ends_and_is_never_delivered(balancer):
+    with socket.create_connection((balancer.address, balancer.haproxy.port), 30) as client:
+        client.sendall(b"POST /die HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
+        wait_until_waiting(balancer, 1)
+    balancer.until(lambda: " fe=nodes:wait " not in balancer.haproxy.ask("show sess"), "the request to end", 30)
+    balancer.wait_served(balancer.add_web())
+    assert balancer.get(path="/deaths")[1] == "0"
 
 
 def test_requests_wait_for_the_restart_of_the_only_server_while_the_daemon_is_down(balancer, clients):

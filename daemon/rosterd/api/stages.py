@@ -15,6 +15,7 @@ from rosterd.policy import Decision
 from rosterd.policy.ports import Ports
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings
+from rosterd.settings.effective import effective_check
 from rosterd.weights.effective import Weights
 
 START = "start its Serf agent, or have the agent join the cluster"
@@ -223,10 +224,20 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
         yield _check(report, service, seen)
 
 
+def _check_by_settings(report: Report, name: str, seen: RunningServer) -> str:
+    """Return what else is needed to repeat an HTTP check."""
+    service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
+    if service is None:
+        return ""
+    check = effective_check(service, 0.0)
+    host = f"Host {check.host}" if check.host else "no Host header"
+    return f"by the settings it goes to port {check.port or seen.port} with {host}, and {check.status} pass; "
+
+
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.checked:
         return _fails("check", "its first health check has not ended", setting="services.check", service=service)
     if not seen.up:
-        remedy = "send the server the same request; if it is healthy, set path, host, port or status in services.check"
+        remedy = f"{_check_by_settings(report, service, seen)}if the server is healthy, change services.check"
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _holds("check", "passes", setting="services.check", service=service)

@@ -138,7 +138,7 @@ def _about_services(status: Json) -> Iterator[Trouble]:
     yield from _limited(
         Trouble(
             EJECTED,
-            f"{service['name']}/{row['server']}: {row['error_ratio']:.0%} of its responses were errors",
+            f"{service['name']}/{row['server']}: {row['error_ratio']:.0%} of its responses were errors; it is out",
             for_s=row["for_s"],
             node=row["server"],
         )

@@ -23,9 +23,10 @@ from rosterd.errors import DaemonUnreachable, NodeIsLast, NodeUnknown, NodeUnmov
 from rosterd.escaping import escaped
 from rosterd.model import AdminState
 from rosterd.serf.node_names import nodes_of
+from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc_call import members
 from rosterd.serf.set_state import change_state
-from rosterd.serf.state_change import ChangeTimeouts
+from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown
 from rosterd.settings import SerfSettings, load
 
 
@@ -107,8 +108,21 @@ def set_state(
     outcomes = asyncio.run(change_state(agent.address, agent.auth_key, names, state, timeouts))
     asyncio.run(announce_act(agent, f"{word} {' '.join(names)}", reason))
     show(states_answer(outcomes, state))
+    whole = [each for each in outcomes if not each.node.services and not isinstance(each, NotShown)]
+    if state is AdminState.DRAIN:
+        asyncio.run(_keep_drained(agent, [each.node.node for each in whole if not isinstance(each, Shown)]))
+    for node in (each.node for each in whole if state is AdminState.READY):
+        for service, other in node.service_states.items():
+            if other != state.value:
+                _show_line(
+                    f"{node.node}/{service} keeps its state {other}, until `rosterd ready {node.node}/{service}`"
+                )
     if problems := refusals(outcomes, state):
         raise NodeUnmoved("\n".join(problems))
+
+
+async def _keep_drained(agent: AgentAccess, nodes: Sequence[str]) -> None:
+    await asyncio.gather(*(keep_drained(agent.address, agent.auth_key, node) for node in nodes))
 
 
 def refuse_unknown_services(settings_file: Path | None, names: list[str]) -> None:

@@ -92,7 +92,7 @@ async def carry_out(roll: Roll, waiter: Waiter, answers: Answers) -> None:
     def overlaps(match: Mapping[str, str]) -> bool:
         return any(_matches(member, match) for member in found.values())
 
-    async with roll_lock(agent.address, agent.auth_key, roll.match, overlaps, f"process {os.getpid()}"):
+    async with roll_lock(agent.address, agent.auth_key, roll.match, overlaps, f"process {os.getpid()}") as kept:
         await _check(roll, nodes, waiter, answers)
         await announce_act(agent, f"roll {len(nodes)} nodes: {' '.join(roll.command)}", "")
         with _stop_signals() as stop:
@@ -100,9 +100,10 @@ async def carry_out(roll: Roll, waiter: Waiter, answers: Answers) -> None:
                 if stop.is_set():
                     raise RollStopped(_progress("stopped by a signal", done, nodes))
                 try:
-                    await _restart(roll, group, waiter, answers)
+                    await _restart(roll, group, waiter, answers, kept)
                 except RosterdError as error:
-                    raise RollStopped(_progress(f"{', '.join(group)}: {error}", done, nodes)) from error
+                    prefix = f"{', '.join(group)}: "
+                    raise RollStopped(_progress(prefix + str(error).removeprefix(prefix), done, nodes)) from error
                 except asyncio.CancelledError:
                     why = f"stopped by a second signal; {_may_be_drained(group)}"
                     raise RollStopped(_progress(why, done, nodes)) from None
@@ -147,13 +148,14 @@ def _may_be_drained(group: Sequence[str]) -> str:
     return f"{', '.join(group)} may be drained, until `rosterd ready {' '.join(group)}`"
 
 
-async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, answers: Answers) -> None:
-    """Take these nodes out, run the command for each, and bring them back."""
+async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, answers: Answers, kept: set[str]) -> None:
+    """Take these nodes out, run the command for each, and bring back those that no operator has drained (`kept`)."""
     clock = asyncio.get_running_loop().time
     began_at = clock()
     await waiter.known(group)
     if problems := too_few_left(*await asyncio.to_thread(answers), group):
         raise NodeUnmoved("\n".join(problems))
+    kept.difference_update(group)
     before = dict(zip(group, await waiter.joined(group, 0), strict=True))
     ours = [name for name, node in before.items() if node.shows(AdminState.READY, ())]
     served = {name for name in group if waiter.has_service(name)}
@@ -165,10 +167,10 @@ async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, answers: An
         ended_at = clock()
         try:
             await _restore_states(before[name], roll, waiter)
-            if name in ours and name in served and await _state(name, roll, waiter) != AdminState.MAINT.value:
+            if name in served and await _state(name, roll, waiter) != AdminState.MAINT.value:
                 await waiter.back([name], ended_at, roll.wait_s, drained=True)
             state = await _state(name, roll, waiter)
-            if name not in ours or state == AdminState.MAINT.value:
+            if name not in ours or name in kept or state == AdminState.MAINT.value:
                 waiter.show_line(f"{name}: keeps its state {state}, until `rosterd ready {name}`")
                 return ""
             await _end_drain(name, roll, waiter.agent)

@@ -89,7 +89,7 @@ class Blueprint:
             template_servers=_template_servers(settings, trial),
             tracked_services=_tracked_services(settings, trial),
             services=tuple(effective_service(each, settings.proxy) for each in services),
-            check_requests=check_requests(trial.sampled),
+            check_requests=_check_requests(services, trial),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
             without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
             ports=Ports(services),
@@ -149,6 +149,15 @@ def template_servers_in(*blueprints: Blueprint) -> dict[str, dict[str, int | Non
         for service, servers in blueprint.template_servers.items():
             found.setdefault(service, {}).update(servers)
     return found
+
+
+def _check_requests(services: Iterable[ServiceSettings], trial: Trial) -> Mapping[str, str]:
+    found = check_requests(trial.sampled)
+    elsewhere = (each for each in services if each.check.port)
+    return {
+        **found,
+        **{each.name: f"{found.get(each.name, 'TCP check')} on port {each.check.port}" for each in elsewhere},
+    }
 
 
 def _template_servers(settings: Settings, trial: Trial) -> TemplateServers:

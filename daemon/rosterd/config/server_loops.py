@@ -114,7 +114,7 @@ def _each(value: object) -> object:
 
 
 def _is_wanted(value: object) -> bool:
-    servers = value.servers if isinstance(value, ServiceView) else None
+    servers: object = value.servers if isinstance(value, ServiceView) else None
     return not (isinstance(servers, _Servers) and servers._is_skipped)  # noqa: SLF001  as above
 
 
@@ -135,7 +135,8 @@ class _Separating(Sandbox):
             if isinstance(loop.target, nodes.Name):
                 is_wanted = _filtered(nodes.Name(loop.target.name, "load"), "rosterd_is_wanted")
                 loop.body = [nodes.If(is_wanted, loop.body, [], [])]
-        return super().compile(tree.set_lineno(1).set_environment(self), *arguments, **options)
+        tree.set_lineno(1).set_environment(self)
+        return super().compile(tree, *arguments, **options)
 
 
 def _filtered(value: nodes.Node, name: str) -> nodes.Filter:

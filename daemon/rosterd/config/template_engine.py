@@ -50,7 +50,7 @@ def included_names(source: str, label: str) -> tuple[str, ...]:
 def compiled(template: Template, kind: type[Sandbox] | None = None) -> CompiledTemplate:
     """Compile a template and its parts. Raises `TemplateError` with the file and the line of a mistake."""
     parts = tuple((part.name, part.source, part.label) for part in sorted(template.parts, key=lambda part: part.name))
-    return _compiled(template.label, template.source, parts, template.absent, kind or Sandbox)
+    return _compiled(template.label, template.source, parts, template.absent, kind or Sandbox)  # type: ignore[arg-type]
 
 
 def rendered(template: Template, variables: Variables, max_text: int = MAX_TEXT) -> str:

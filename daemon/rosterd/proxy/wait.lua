@@ -1,5 +1,5 @@
 -- HAProxy action: `http-request lua.wait_for_server BACKEND MILLISECONDS` holds a request until the backend has a usable
--- server that is no backup. It sets txn.expired if none came in time.
+-- server that is no backup. Only then it sets txn.may_go: HAProxy also ends the action when the client leaves.
 
 local POLL_MS = 50
 local polled = {}
@@ -24,8 +24,8 @@ core.register_action("wait_for_server", { "http-req" }, function(txn, backend, l
         core.msleep(POLL_MS)
         -- After a reload only the new worker gets new servers. The backup server leads the request there.
         if has_server(backend) or txn.sf:stopping() == "1" then
+            txn:set_var("txn.may_go", true)
             return
         end
     end
-    txn:set_var("txn.expired", true)
 end, 2)

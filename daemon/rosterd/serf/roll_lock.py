@@ -4,6 +4,9 @@ A roll answers the query `QUERY` for as long as it runs, and starts only if no o
 the process, however that ends, and there is nothing to expire. The payload is JSON: the `id` of the asking roll, and
 the tags of its nodes as `match`. A roll answers, with a description for people, if one of its nodes has these tags.
 Of two that start together, the lower `id` wins.
+
+An operator's drain looks like the roll's own. So `rosterd drain` tells the rolls of a node that was drained already,
+with the payload `{"keep": NODE}`.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ ATTEMPTS: Final = 3
 
 ATTEMPT_S = 1.0
 MAX_DESCRIPTION: Final = 200
+MAX_KEPT: Final = 10_000
 
 
 async def refuse_other_roll(
@@ -43,6 +47,15 @@ async def refuse_other_roll(
                         raise RollStopped(f"another roll runs over these nodes ({other}); nothing was changed")
 
 
+async def keep_drained(address: tuple[str, int], auth_key: str | None, node: str) -> None:
+    """Tell a roll that has drained this node to leave it drained."""
+    payload = json.dumps({"keep": node}).encode()
+    with contextlib.suppress(SerfError), serf_errors():  # the drain itself has succeeded
+        async with connect(address, auth_key=auth_key) as agent:
+            async for _ in agent.query(QUERY, payload, within=ATTEMPT_S):
+                pass
+
+
 @contextlib.asynccontextmanager
 async def roll_lock(
     address: tuple[str, int],
@@ -50,19 +63,23 @@ async def roll_lock(
     match: Mapping[str, str],
     overlaps: Callable[[Mapping[str, str]], bool],
     description: str,
-) -> AsyncIterator[None]:
+) -> AsyncIterator[set[str]]:
     """Hold the lock on the nodes with the tags `match`; `overlaps` says whether other tags select one of them.
+
+    The context has the nodes that operators drain meanwhile.
 
     Raises:
         RollStopped: another roll holds it.
     """
-    own_id, is_held = secrets.token_hex(8), False
+    own_id, is_held, kept = secrets.token_hex(8), False, set[str]()
 
     def objects_to(payload: bytes) -> bool:
         with contextlib.suppress(ValueError, RecursionError):
             match json.loads(payload):
                 case {"id": str(other), "match": dict(tags)} if other != own_id:
                     return (is_held or own_id < other) and overlaps(tags)
+                case {"keep": str(node)} if len(kept) < MAX_KEPT:
+                    kept.add(node)
         return False
 
     async def answer() -> None:
@@ -79,7 +96,7 @@ async def roll_lock(
     try:
         await refuse_other_roll(address, auth_key, match, own_id)
         is_held = True
-        yield
+        yield kept
     finally:
         answering.cancel()
         await asyncio.gather(answering, return_exceptions=True)

@@ -22,7 +22,7 @@ def effective_service(service: ServiceSettings, proxy: ProxySettings) -> Service
     retry_on = "none" if service.mode == "tcp" else service.retry_on or proxy.retry_on
     inherited = effective_retries(proxy, retry_on, RETRIES_BEFORE_WAIT if service.wait_for_server_s else REPLAYS)
     retries = inherited if service.retries is None else service.retries
-    check = _effective_check(service, proxy.server_timeout_s)
+    check = effective_check(service, proxy.server_timeout_s)
     return service.model_copy(update={"retry_on": retry_on, "retries": retries, "check": check})
 
 
@@ -33,7 +33,8 @@ def effective_retries(proxy: ProxySettings, retry_on: str, replays: int = REPLAY
     return RECONNECTS if retry_on == "none" else replays
 
 
-def _effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckSettings:
+def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckSettings:
+    """Return the service's check with a value for each key that is derived."""
     check = service.check
     names = sorted(service.hosts, key=lambda name: "*" in name)
     # A configured path that passes without a Host header might not pass with one that is made up.

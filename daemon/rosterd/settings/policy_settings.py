@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv4Network, IPv6Network
+from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from typing import Annotated, Self
 
-from pydantic import AfterValidator, Field, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 
 from rosterd.settings.base import Section
 from rosterd.settings.values import Port, PositiveSeconds, Seconds
 
 
-def _refuse_mapped(networks: tuple[IPv4Network | IPv6Network, ...]) -> tuple[IPv4Network | IPv6Network, ...]:
-    for network in networks:
-        if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
-            raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
-        if "%" in str(network):
-            raise ValueError("a network has no zone: leave out the % and what follows it")
-    return networks
+def _network(value: object) -> IPv4Network | IPv6Network:
+    text = str(value).strip()
+    try:
+        network = ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError(f"{text[:80]!r} is not an address or a network, such as 10.0.0.5 or 10.0.0.0/8") from None
+    if "%" in text:
+        raise ValueError(f"{text[:80]!r} has a zone: leave out the % and what follows it")
+    if ip_interface(text).ip != network.network_address:
+        raise ValueError(f"{text} is ambiguous: write the network, {network}, or the address alone")
+    if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
+        raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
+    return network
 
 
-Networks = Annotated[tuple[IPv4Network | IPv6Network, ...], AfterValidator(_refuse_mapped)]
+Networks = tuple[Annotated[IPv4Network | IPv6Network, BeforeValidator(_network)], ...]
 
 
 class PolicySettings(Section):

@@ -69,6 +69,9 @@ class Settings(Section):
         over_http = [service for service in self.services if service.mode == "http"]
         if unreachable := [service.name for service in over_http[1:] if not service.hosts]:
             yield f"{', '.join(unreachable)} has no hosts, and only the first HTTP service may have none"
+        for each in (each for each in self.services if each.wait_for_server_s):
+            if (self.proxy.retries if each.retries is None else each.retries) == 0:
+                yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
         if self.proxy.apply_mode == "reload" and (live := [each.name for each in self.services if each.is_adjusted]):
             yield f"{', '.join(live)} has {SHARE_SETTINGS}: they need proxy.apply_mode to be runtime"
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, Field, ValidationInfo, field_validator
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator
 
 from rosterd.settings.base import Section
 from rosterd.settings.shares import (
@@ -47,19 +47,29 @@ def _status_list(value: object) -> object:
     return ",".join(ranges)
 
 
+def _check_path(path: str) -> str:
+    if not re.fullmatch(r"/([A-Za-z0-9._~!$&()*+,;=:@/?-]|%[0-9A-Fa-f]{2})*", path):
+        raise ValueError(f"{path[:80]!r} is not a path: begin it with /, and percent-encode blanks and quotes")
+    return path
+
+
+def _check_host(host: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?", host):
+        raise ValueError(f"{host[:80]!r} is not a host name: write it without scheme and path, as in shop.example.org")
+    return host
+
+
 class CheckSettings(Section):
     """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
 
     method: Literal["HEAD", "GET", "OPTIONS"] = Field("GET", description="Method of the request; only with mode http")
-    path: str | None = Field(
+    path: Annotated[str, AfterValidator(_check_path)] | None = Field(
         None,
-        pattern=r"^/[A-Za-z0-9._~!$&()*+,;=:@/?-]*$",
         description="Path of the request; only with mode http. Without it, the check requests / and only asks whether "
         "the application is alive",
     )
-    host: str | None = Field(
+    host: Annotated[str, AfterValidator(_check_host)] | None = Field(
         None,
-        pattern=r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?$",
         description="Host header of the request; only with mode http. The default is the first name of `hosts`. "
         "Without any, a check with a `path` is HTTP/1.0 without the header, and one without sends localhost",
     )
