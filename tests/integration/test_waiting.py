@@ -55,9 +55,11 @@ def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(b
     assert (service["serving"], service["template_servers"]) == (0, [])
 
     worker = balancer.known_worker
-    balancer.write_settings({"proxy": {"client_timeout_s": 77, "hard_stop_after_s": 90}})
+    balancer.write_settings({"proxy": {"client_timeout_s": 77}})
     balancer.wait_other_worker(worker)
-    wait_until_waiting(balancer, 4)
+    balancer.until(
+        lambda: balancer.haproxy.ask("show sess").count(" fe=nodes:wait ") == 4, "the new worker to have them"
+    )
     balancer.add_web()
     assert [each.result() for each in requests] == [200] * 4
 

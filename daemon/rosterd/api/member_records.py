@@ -30,7 +30,8 @@ def records_of(text: str, label: str, skip: Skip = lambda _name, _reason: None) 
     try:
         answer = parse_json(text)
     except ValueError as error:
-        raise MembersFileError(f"{label}: is not JSON: {error}; `rosterd members --json` prints such a file") from error
+        remedy = "`rosterd members --json` prints such a file, and so does `serf members -format=json`"
+        raise MembersFileError(f"{label}: is not JSON: {error}; {remedy}") from error
     return records_in(answer, label, skip)
 
 

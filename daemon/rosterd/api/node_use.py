@@ -130,7 +130,10 @@ def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: Server
         return "its health check is not running"
     result = stat.check_status.removeprefix("* ")
     if result in FAILURES_BY_NAME:
-        details = replace(report.check_details, statuses={(service.name, name): stat.check_code})
+        known = (
+            {(service.name, name): stat.check_code} if stat.check_code not in ("", "0") else None
+        )  # 0: one is running
+        details = replace(report.check_details, statuses=known or report.check_details.statuses)
         return details.why_down(service.name, replace(running, check_failure=FAILURES_BY_NAME[result]))
     # "UP 1/3" is a server that has just failed a check, or has left maintenance with the result from before it.
     # A server without a result has no check of its own: it tracks another server, or the template gives it none.

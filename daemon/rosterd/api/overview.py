@@ -26,7 +26,7 @@ QUARANTINED: Final = "quarantined"
 """The state of members that do not parse, whatever their status."""
 
 UNMATCHED: Final = "unmatched"
-"""The state of members that are alive and match no service; balancers are not meant to."""
+"""The state of members that are alive and match no service; balancers and registrars are not meant to."""
 
 STRAY: Final = "stray"
 """The state of members that are alive and serve, and are drained or in maintenance in a service that does not exist."""
@@ -127,7 +127,7 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
             return frozenset()
         subject = entry.subject
         found = matching.services_of(subject.tags) if isinstance(subject, Member) else ()
-        is_member = isinstance(subject, Member) and subject.role != BALANCER_ROLE
+        is_member = isinstance(subject, Member) and subject.role not in (BALANCER_ROLE, "registrar")
         is_unmatched = entry.status is Status.ALIVE and is_member and not found
         other = QUARANTINED if isinstance(subject, Quarantined) else UNMATCHED if is_unmatched else ALL
         if isinstance(subject, Member) and entry.status is Status.ALIVE and found and subject.stray_states(names):

@@ -18,7 +18,7 @@ from rosterd.settings import ServiceSettings
 from rosterd.settings.effective import effective_check
 from rosterd.weights.effective import Weights
 
-START = "start its Serf agent, or have the agent join the cluster"
+START = "start its Serf agent, or have the agent join the cluster; for a labelled container, read the registrar's log"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from rosterd.cli.rendering import blueprint_of
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.template_rules import ignored_settings
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import SerfError
 from rosterd.policy.ports import ambiguous_ports
@@ -38,7 +39,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     warnings = [*certificate_warnings(loaded, certificates)]
     blueprint.check_rules()
     check_against_daemon(blueprint)
-    warnings += ambiguous_ports(loaded.services)
+    warnings += (*ambiguous_ports(loaded.services), *ignored_settings(blueprint.template, loaded))
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)

@@ -26,7 +26,7 @@ from rosterd.model import AdminState, Backend, Server
 from rosterd.proxy.config_text.config_errors import template_line
 from rosterd.proxy.config_text.config_lines import config_lines
 from rosterd.proxy.config_text.contents import ServerDefaults
-from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
+from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 
 MAX_RULES_SHOWN = 10
 
@@ -128,6 +128,25 @@ def _trailing_whitespace(template: Template) -> Iterator[str]:
         if found := re.search(r"(?m)(?<![+-])%\}[ \t]+$", source):
             line = source.count("\n", 0, found.start()) + 1
             yield f"{label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
+
+
+def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
+    """Yield a warning for each key that is set, and that only a line of the template can put into effect."""
+    source = "".join((template.source, *(part.source for part in template.parts)))
+    services, proxy = settings.services, settings.proxy
+    needs = {
+        "proxy.trusted_proxies": (proxy.trusted_proxies is not None, "trusted_proxies"),
+        "proxy.accept_proxy_protocol": (proxy.accept_proxy_protocol, "accept_proxy_protocol"),
+        "check.host": (any(each.check.host for each in services), "check.host"),
+        "check.status": (any(each.check.status for each in services), "check.status"),
+        "check.port": (any(each.check.port for each in services), "check.port"),
+        "services.retries": (any(each.retries is not None for each in services), "service.retries"),
+        "services.retry_on": (any(each.retry_on for each in services), "service.retry_on"),
+        "services.wait_for_server_s": (any(each.wait_for_server_s for each in services), "wait_for_server_s"),
+    }
+    for key, (is_set, word) in needs.items():
+        if is_set and word not in source:
+            yield f"{template.label}: ignores {key}: copy the lines that use it from the shipped template"
 
 
 def _samples_of(services: Iterable[ServiceSettings]) -> Mapping[str, tuple[Server, ...]]:

@@ -64,7 +64,8 @@ def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
         raise RecordingError(f"{label}: is no recording; `rosterd record FILE` makes one")
     if head[FORMAT_KEY] != FORMAT:
         version = head.get("version", "unknown")
-        raise RecordingError(f"{label}: has another format, of rosterd {version}; replay it with that version")
+        formats = f"has the format {str(head[FORMAT_KEY])[:20]}, and this version reads {FORMAT}"
+        raise RecordingError(f"{label}: {formats}; replay it with the version that wrote it, rosterd {version}")
     for index, (number, frame) in enumerate(values):
         if not is_frame(frame):
             raise RecordingError(f"{label}: line {number}: is no decision")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.config.template import Part
-from rosterd.config.template_rules import broken_rules
+from rosterd.config.template_rules import broken_rules, ignored_settings
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings, load
 from tests.support.rendering import blueprint_of, compile_template, render, trial
 
@@ -245,3 +245,13 @@ def test_unusual_but_correct_template_breaks_no_rule(old: str, new: str) -> None
     """The cases have quotes, several sockets, additional servers, and lines that the text alone cannot judge."""
     assert old in GOOD
     assert broken(GOOD.replace(old, new, 1)) == ()
+
+
+def test_setting_that_only_a_template_can_apply_is_named_if_the_template_lacks_it():
+    service = {"name": "a", "check": {"status": 200, "host": "a", "port": 1}, "retries": 2, "retry_on": "all"}
+    proxy = {"trusted_proxies": ["10.0.0.1"], "accept_proxy_protocol": True}
+    settings = Settings.model_validate({"services": [service | {"wait_for_server_s": 1}], "proxy": proxy})
+    shipped = (Path(__file__).parents[3] / "haproxy" / "haproxy.cfg.j2").read_text(encoding="utf-8")
+    assert list(ignored_settings(compile_template(shipped, "t"), settings)) == []
+    assert len(list(ignored_settings(compile_template("", "t"), settings))) == 8
+    assert list(ignored_settings(compile_template("", "t"), Settings())) == []

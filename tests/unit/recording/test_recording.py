@@ -265,7 +265,7 @@ HEAD = json.dumps({"rosterd_recording": 1, "version": "1.0"})
         ("", "f: is no recording; `rosterd record FILE` makes one"),
         ("hello", "f: line 1: is damaged, perhaps cut: "),
         ("[]", "f: is no recording"),
-        ('{"rosterd_recording": 9, "version": "7.0"}', "f: has another format, of rosterd 7.0; replay it with that"),
+        ('{"rosterd_recording": 9, "version": "7.0"}', "f: has the format 9, and this version reads 1"),
         (f"{HEAD}\n{{}}", "f: line 2: is no decision"),
         (f'{HEAD}\n{{"at": 1', "f: line 2: is damaged, perhaps cut: "),
         (f"{HEAD}\n{'[' * 100_000}", "f: line 2: is damaged, perhaps cut: "),
