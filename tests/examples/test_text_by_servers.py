@@ -27,7 +27,7 @@ USE_SERVER = (
     f"{LOOP}    use-server {{{{ server.name }}}} if {{ hdr(x-node) -m str {{{{ server.name }}}} }}\n{{% endfor %}}\n"
 )
 WEIGHT = 'weight {{ 0 if server.state.value == "drain" else server.weight }}'
-AFTER_LOOP = '{% else %}\n    # No server yet: every {{ "request gets a 503" if service.mode == "http"'
+AFTER_LOOP = "{% else %}\n    # No server yet"
 EDIT = "    http-response set-header x-edited yes\n"
 FRONTEND = "frontend traffic\n"
 

@@ -57,6 +57,7 @@ def test_hosts_change_without_a_reload(balancer: Balancer) -> None:
     balancer.wait_converged()
     event = next(event for event in balancer.daemon.events("servers.changed") if "host" in event["changes"][0])
     assert event["changes"] == [
+        "health checks of shop use host new.example.org",
         "host new.example.org leads to shop",
         "host *.example.com leads to shop",
         "host *.eu.example.com leads to shop",
@@ -100,7 +101,11 @@ def test_plan_names_the_changes_of_the_map(balancer: Balancer, tmp_path: Path) -
     environ = {**os.environ, **balancer.daemon.environ}
     planned = json.loads(subprocess.run(command, env=environ, capture_output=True, timeout=60, check=False).stdout)
     path = f"{balancer.haproxy.config}.hosts"
-    assert planned["commands"] == [f"add map {path} new.example.org shop", f"del map {path} shop.example.org"]
+    assert planned["commands"] == [
+        f"set map {path} shop:CHECK new.example.org",
+        f"add map {path} new.example.org shop",
+        f"del map {path} shop.example.org",
+    ]
 
 
 def test_new_service_and_a_deep_wildcard_are_a_reload(balancer: Balancer) -> None:

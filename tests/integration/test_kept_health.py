@@ -33,7 +33,9 @@ from tests.support.waiting import until
 TEMPLATE = Path(__file__).parents[2] / "haproxy" / "haproxy.cfg.j2"
 CHECK_PATH = "/check"
 CHECK_LINE = b"PING\r\n"
-WEB = ServiceSettings(name="nodes", check=CheckSettings(method="GET", path=CHECK_PATH, down_interval_s=0.1))
+WEB = ServiceSettings(
+    name="nodes", check=CheckSettings(method="GET", path=CHECK_PATH, down_interval_s=0.1, timeout_s=1)
+)
 RELOADS = 5
 REQUESTS = 400
 """The maximum in one flow."""
@@ -466,7 +468,7 @@ async def test_edit_that_removes_the_check_keeps_no_server_down(proxy: Proxy) ->
         proxy.start(ill.line(1), well.line(2))
         await proxy.until(1, up=False)
         proxy.replaced("default-server check inter", "default-server inter")
-        proxy.replaced(" observe layer4 error-limit 3 on-error mark-down", "")
+        proxy.replaced(" observe layer4 error-limit {{ 1 if service.wait_for_server_s else 3 }} on-error mark-down", "")
         assert (await proxy.reload(ill.line(1), well.line(2))).kept_down == 0
         assert (await proxy.server(1)).up
 

@@ -110,7 +110,7 @@ def test_plan_prints_the_change_of_an_edit(balancer: Balancer, tmp_path: Path) -
     planned = json.loads(subprocess.run(command, capture_output=True, timeout=60, check=False).stdout)
     if is_live(balancer):
         assert planned["action"] == "runtime"
-        added, published, host = planned["commands"]
+        added, published, _check_host, host = planned["commands"]
         assert added.startswith("add backend shop from http:")
         assert (published, host.split()[-1]) == ("publish backend shop", "shop")
     else:

@@ -16,6 +16,9 @@ RETRIES_BEFORE_WAIT: Final = 3
 RECONNECTS: Final = 30
 """A failed connection harms no server. Three take a server out, so ten servers may fail at once."""
 
+TCP_TIMEOUT_S: Final = 1.0
+"""A wrong response to a TCP check fails only by the timeout: HAProxy waits for more."""
+
 
 def effective_service(service: ServiceSettings, proxy: ProxySettings) -> ServiceSettings:
     """Return the service with a value for each key that it inherits or derives."""
@@ -38,11 +41,11 @@ def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckS
     check = service.check
     names = sorted(service.hosts, key=lambda name: "*" in name)
     # A configured path that passes without a Host header might not pass with one that is made up.
-    host = check.host or (names[0].replace("*", "www") if names else None if check.path else "localhost")
+    host = check.host or (names[0].lower().replace("*", "www") if names else None if check.path else "localhost")
     values = {
         "path": check.path or "/",
         "host": host,
         "status": check.status or (PATH_STATUS if check.path else LIVENESS_STATUS),
-        "timeout_s": check.timeout_s or server_timeout_s,
+        "timeout_s": check.timeout_s or (TCP_TIMEOUT_S if service.mode == "tcp" else server_timeout_s),
     }
     return check.model_copy(update=values)

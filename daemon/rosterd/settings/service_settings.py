@@ -95,7 +95,7 @@ class CheckSettings(Section):
     timeout_s: PositiveSeconds | None = Field(
         None,
         description="Timeout of the response once the server has accepted the connection. The default is the time that "
-        "a client's request gets, `proxy.server_timeout_s`, so that a busy server stays up",
+        "a client's request gets, `proxy.server_timeout_s`, so that a busy server stays up; with mode tcp it is 1",
     )
     rise: int = Field(2, ge=1, le=100, description="Number of successful checks in a row that bring a server up")
     fall: int = Field(3, ge=1, le=100, description="Number of failed checks in a row that take a server down")

@@ -90,12 +90,19 @@ def test_alive_member_without_rivals_for_its_endpoint_is_served(moment: Moment) 
     """Its tags decide how. A member that takes no traffic leaves its endpoint to a held server."""
     for service in SERVICES:
         held = {hold.name for hold in moment.decision.held if hold.service == service.name}
+        tags = {member.name: member.tags for member in moment.table.members()}
+        replaced = {
+            each.name
+            for each in moment.decision.displaced
+            if each.service == service.name and each.by in tags and not service.matches(tags[each.by])
+        }
         wants = {
             entry.name: (entry.subject.address, entry.subject.port or service.port)
             for entry in moment.table.entries.values()
             if entry.status is Status.ALIVE
             and isinstance(entry.subject, Member)
             and service.matches(entry.subject.tags)
+            and entry.name not in replaced
         }
         served = moment.decision.lines[service.name]
         kept = {served[name].endpoint for name in held - wants.keys()}

@@ -84,7 +84,7 @@ def _log_service(change: ServiceHealthChange, went: Health) -> None:
             up=change.up,
             wanted=change.wanted,
             up_for_s=_rounded(change.lasted_s),
-            effect="no server takes requests: HTTP clients get 503",
+            effect="no server takes requests: HTTP clients get 503, after wait_for_server_s if it is set",
         )
 
 

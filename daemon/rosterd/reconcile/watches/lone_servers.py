@@ -20,6 +20,9 @@ from rosterd.weights.panic_mode import PanicMode
 
 CHECK_EVERY_S: Final = 1.0
 
+CONNECT_WITHIN_S: Final = 2.0
+"""A server without TLS may never answer a handshake."""
+
 OwnCheck = Callable[[Server, ServiceSettings], Awaitable[bool]]
 """Makes the request of a service's check to a server; returns whether the server passes."""
 
@@ -69,7 +72,8 @@ async def _passes_by(tls: ssl.SSLContext | None, server: Server, service: Servic
     check = service.check
     try:
         async with asyncio.timeout(check.timeout_s):
-            reader, writer = await asyncio.open_connection(str(server.address), check.port or server.port, ssl=tls)
+            async with asyncio.timeout(CONNECT_WITHIN_S):
+                reader, writer = await asyncio.open_connection(str(server.address), check.port or server.port, ssl=tls)
             try:
                 return await (_answers_http if service.mode == "http" else _answers_tcp)(check, reader, writer)
             finally:
