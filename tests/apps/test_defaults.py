@@ -79,8 +79,8 @@ def test_saturated_servers_lose_no_request(cluster, report):
     cluster.join(FLASK_TWO_WORKERS, 3)
 
     def saturate(front):
-        burst = load(front, FLASK, path="/work/0.5", rate=AT_ONCE, most=72)
-        return send(burst, load(front, FLASK, path="/work/0.5", rate=6, most=48))
+        burst = load(front, FLASK, path="/sleep/0.5", rate=AT_ONCE, most=72)
+        return send(burst, load(front, FLASK, path="/sleep/0.5", rate=6, most=48))
 
     ours, control = map(saturate, cluster.fronts)
     report(FLASK, "72 slow requests at once on 6 workers", ours, control)

@@ -50,7 +50,7 @@ def test_servers_killed_at_once_cost_less_than_with_the_control(cluster, report,
         cluster.crash(victims)
         noticed.append(time.monotonic())
 
-    ours, control = during(crash, [load(front, NODE, path="/work/0.02", rate=200) for front in cluster.fronts])
+    ours, control = during(crash, [load(front, NODE, path="/sleep/0.02", rate=200) for front in cluster.fronts])
     report(NODE, f"{killed} of {servers} servers killed", ours, control)
     assert len(failed(ours)) < len(failed(control))
     assert [sample for sample in failed(ours) if sample.sent > noticed[0]] == []

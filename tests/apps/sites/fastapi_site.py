@@ -10,7 +10,7 @@ async def home():
     return {"Hello": "World"}
 
 
-@app.get("/work/{seconds}")
+@app.get("/sleep/{seconds}")
 def work(seconds: float):
     time.sleep(seconds)
     return {"slept": seconds}

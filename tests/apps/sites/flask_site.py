@@ -10,7 +10,7 @@ def home():
     return "Hello"
 
 
-@app.get("/work/<float:seconds>")
+@app.get("/sleep/<float:seconds>")
 def work(seconds):
     time.sleep(seconds)
     return "Done"
