@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.balancer import Balancer
+from tests.support.web_server import WebServer
 from tools.generated_docs import template_with
 
 
@@ -74,3 +75,20 @@ def test_peers_section_follows_the_balancers(balancer: Balancer) -> None:
         balancer.until(lambda: peers_in(balancer) == [own], "the removal of the other balancer")
         balancer.wait_converged()
     assert "lb-2" not in balancer.haproxy.ask("show peers")
+
+
+def test_server_that_joins_has_the_line_of_the_template_and_not_that_of_its_neighbours(tmp_path):
+    with Balancer(tmp_path) as balancer:
+        weight = "else server.weight }}"
+        standby = weight + "{{ ' backup' if server.name.endswith('standby') }}"
+        balancer.edit_template(balancer.template.read_text().replace(weight, standby))
+        balancer.start()
+        first = balancer.add_web(name="db-0")
+        balancer.wait_served(first)
+        worker, active = balancer.known_worker, {first.address}
+        for name in ("db-1", "db-2", "db-3", "db-4-standby"):
+            node = balancer.add_web_agent(WebServer.start(port=first.server.port), name)
+            balancer.until(lambda name=name: (found := balancer.running_server(name)) and found.serves, name)
+            active |= set() if name.endswith("standby") else {node.address}
+            assert balancer.answering() <= active
+        assert (balancer.answering(), balancer.known_worker) == (active, worker)
