@@ -33,8 +33,8 @@ def revive(balancer: Balancer, web: WebNode) -> WebNode:
 
 @pytest.mark.parametrize("killed", [NODES // 2, NODES - 1], ids=["half", "all but one"])
 def test_no_request_fails_when_many_nodes_crash_at_once(tmp_path: Path, killed: int) -> None:
-    """Their servers are held, and serve at once when the nodes return."""
-    with Balancer(tmp_path) as balancer:
+    """Their servers are held, and serve at once when the nodes return. It takes three retries for each of them."""
+    with Balancer(tmp_path, {"proxy": {"retries": 3 * killed}}) as balancer:
         balancer.start()
         webs = [balancer.add_web() for _ in range(NODES)]
         balancer.wait_served(*webs)

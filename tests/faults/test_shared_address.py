@@ -259,10 +259,24 @@ def test_address_moves_from_a_stale_balancer_and_stays_if_all_are_stale(pair: Pa
         half.balancer.wait_ready()
 
 
+def settled_holder(pair: Pair) -> Half:
+    """Return the holder once the address stays: keepalived finds the balancers ready one after the other."""
+    holder, since = pair.holder(), time.monotonic()
+
+    def has_stayed() -> bool:
+        nonlocal holder, since
+        if (now := pair.holder()) is not holder:
+            holder, since = now, time.monotonic()
+        return time.monotonic() - since > 5.0
+
+    until(has_stayed, "the address to stay", details=pair.logs)
+    return holder
+
+
 def test_handover_fails_no_request_and_without_another_balancer_changes_nothing(pair: Pair) -> None:
     for half in pair.halves:
         (half.root / HANDOVER).unlink(missing_ok=True)  # a repetition of this test finds the file of the first run
-    before = pair.holder()
+    before = settled_holder(pair)
     with pair.clients("handover") as sent:
         done = hand_over(before, before.balancer.daemon.settings_file)
         sys.stdout.write(done.stdout)
@@ -284,13 +298,14 @@ def test_handover_of_two_addresses_fails_no_request(pair: Pair, *, is_unicast: b
     originals = [(half.root / CONFIGURATION).read_bytes() for half in pair.halves]
     for half in pair.halves:
         half.close()
+        (half.root / HANDOVER).unlink(missing_ok=True)
     try:
         for half, peer in zip(pair.halves, reversed(pair.halves), strict=True):
             half.edit({"        $ADDRESS\n": f"        $ADDRESS\n        {second.address}/24 dev {SHARED}\n"})
             if is_unicast:
                 half.edit({"    priority 250\n": f"    priority 250\n    unicast_peer {{\n{peer.own_address}\n}}\n"})
             half.start()
-        before = second.holder()
+        before = settled_holder(second)
         with second.clients(f"handover of two addresses, unicast {is_unicast}") as sent:
             done = hand_over(before, before.balancer.daemon.settings_file)
             assert done.returncode == 0, done.stderr

@@ -61,6 +61,8 @@ class SoakCluster(LocalCluster):
         if node.kind is Kind.WEB:
             return environ
         return environ | {
+            # Several nodes are killed at once, which the default of one retry does not cover.
+            "ROSTERD_PROXY__RETRIES": "30",
             "NODE_STATE": str(node.directory / "disk"),
             "ROSTERD_PROXY__CONFIG_FILE": str(node.directory / "disk" / "haproxy.cfg"),
             "ROSTERD_PROXY__STATE_DIR": str(node.directory / "state"),
