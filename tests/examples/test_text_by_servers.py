@@ -17,7 +17,7 @@ import pytest
 from tests.support.balancer import Balancer, Json, WebNode, throughout
 from tests.support.web_server import WebServer
 
-CHECKS = "    # Checks find a server that has failed, and three failed connections in a row take it out at once.\n"
+CHECKS = "    # Checks find a server that has failed, and failed connections in a row take it out at once.\n"
 """The place for additional lines of the backend."""
 
 LOOP = "{% for server in service.servers %}\n"
