@@ -155,7 +155,7 @@ def _keep_pauses_short(selector: LagSelector, metrics: Metrics, stack: contextli
     """Have garbage collected in short steps, and measure how long the loop is held nevertheless."""
     gc.enable()
     gc.freeze()  # imported objects stay for ever, and checking them would be most of the work of each collection
-    stack.enter_context(short_collections(time.monotonic))
+    stack.enter_context(short_collections(time.thread_time))
     selector.note = LagReport(metrics.lagged, time.monotonic).note
 
 

@@ -18,7 +18,7 @@ MAX_PAUSE_S = 0.01
 
 @contextmanager
 def short_collections(clock: Callable[[], float]) -> Iterator[None]:
-    """Keep collections short until the context exits; `clock` is monotonic seconds."""
+    """Keep collections short until the context exits; `clock` is CPU time, so a busy machine exempts nothing."""
     began_at = clock()
 
     def note(phase: str, _: Mapping[str, int]) -> None:

@@ -13,11 +13,9 @@ from rosterd.cli.options import SettingsFile
 def run(settings: SettingsFile = None) -> int:
     """Run the daemon in the foreground."""
     from rosterd.config.render_child import RenderChild
-    from rosterd.system.lean_imports import lean_imports
 
     with closing(RenderChild()) as child:  # it starts while the other modules are loaded
-        with lean_imports():
-            from rosterd import daemon
+        from rosterd import daemon
 
         daemon.run(settings, child)
     return 0
