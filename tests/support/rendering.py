@@ -98,8 +98,8 @@ class InProcessRenderer:
         """Return the template's text with these variables."""
         return rendering.finished(rendered(blueprint.template, variables), blueprint.settings.proxy)
 
-    async def separated(self, blueprint, variables, nonempty, *, has_frame):
-        return separated(blueprint.template, variables, nonempty, MAX_TEXT, has_frame=has_frame)
+    async def separated(self, blueprint, variables, loops):
+        return separated(blueprint.template, variables, loops, MAX_TEXT)
 
 
 def outcome_of(table: Table, blueprint: Blueprint, view: View, now: float, last: Outcome | None = None) -> Outcome:

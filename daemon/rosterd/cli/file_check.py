@@ -17,6 +17,7 @@ from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.template_rules import ignored_settings
+from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import SerfError
 from rosterd.policy.ports import ambiguous_ports
@@ -55,9 +56,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     for warning in warnings:
         typer.echo(f"rosterd: warning: {warning}", err=True)
     names = frozenset(service.name for service in loaded.services)
-    if why := asyncio.run(
-        renderer.separated(blueprint, blueprint.variables(samples[1]), names, has_frame=True)
-    ).obstacle:
+    if why := asyncio.run(renderer.separated(blueprint, blueprint.variables(samples[1]), Loops(names))).obstacle:
         typer.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     typer.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0

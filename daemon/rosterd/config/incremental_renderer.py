@@ -9,20 +9,23 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from operator import attrgetter
 
 from rosterd.config.blueprint import Blueprint
 from rosterd.config.renderer import Renders
-from rosterd.config.template_types import PLACEHOLDER, Variables
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.template_types import PLACEHOLDER, Loops, ServiceView, Variables
+from rosterd.config.template_variables import SAMPLES, with_servers
 from rosterd.model import Backend, Contents, Desired, ServerText
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.config_text.config_lines import sections_for
 from rosterd.proxy.config_text.contents import read_contents
 from rosterd.system.apart import apart
+
+MAX_SECTIONS = 100
+"""Services whose sections are remembered: finding them among a thousand takes longer than a change."""
 
 _PLACE = re.compile(rf"(?m)^server {PLACEHOLDER} (\S+)\n")
 
@@ -53,13 +56,20 @@ class IncrementalRenderer:
         frame, last = self._last if self._last and self._last[0].fits(blueprint, backends) else (None, None)
         before = last.backends if last else tuple(Backend(each.service, ()) for each in backends)
         changes = [_Change.between(old, new) for old, new in zip(before, backends, strict=True) if old is not new]
-        wanted = {change.new.service: change.wanted for change in changes}
-        number, lines = sum(len(each.servers) for each in wanted.values()), list[str]()
+        wanted = [change.wanted for change in changes if change.wanted.servers]
+        number, lines = sum(len(each.servers) for each in wanted), list[str]()
         if number or frame is None:
-            some = (wanted.get(each.service) or replace(each, servers=()) for each in backends)
-            variables = await apart(number, partial(blueprint.variables, some))
-            nonempty = frozenset(each.service for each in backends if each.servers)
-            found = await self._renderer.separated(blueprint, variables, nonempty, has_frame=frame is None)
+            if frame is None:
+                variables, loops = (
+                    await apart(number, partial(blueprint.variables, backends)),
+                    Loops(_nonempty(backends)),
+                )
+            else:
+                variables, loops = (
+                    frame.variables,
+                    Loops(frame.nonempty, await apart(number, partial(frame.views, wanted))),
+                )
+            found = await self._renderer.separated(blueprint, variables, loops)
             lines = [f"{line}\n" for line in found.lines.split("\n")[:-1]]
             if found.obstacle or len(lines) != number:
                 return None
@@ -104,6 +114,10 @@ class _Frame:
     text: str
     contents: Contents
     without_lines: ServerText
+    variables: Variables
+    """Without servers."""
+    nonempty: frozenset[str]
+    _sections: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def of(cls, blueprint: Blueprint, backends: tuple[Backend, ...], text: str) -> _Frame | None:
@@ -118,7 +132,25 @@ class _Frame:
         ):
             return None
         without_lines = ServerText(tuple(parts[::2]), dict.fromkeys(parts[1::2], ()))
-        return cls(blueprint, _shape(backends), whole.text, replace(whole.contents, options={}), without_lines)
+        variables = blueprint.variables(replace(each, servers=()) for each in backends)
+        contents = replace(whole.contents, options={})
+        return cls(blueprint, _shape(backends), whole.text, contents, without_lines, variables, _nonempty(backends))
+
+    def views(self, backends: Sequence[Backend]) -> tuple[ServiceView, ...]:
+        """Return these services as the template sees them."""
+        without, names = self.blueprint.without_servers, {each.service for each in backends}
+        some = tuple(each for each in without.services if each.name in names)
+        return with_servers(replace(without, services=some), backends).services
+
+    def _sections_for(self, services: Collection[str]) -> str:
+        if len(services) != 1:
+            return sections_for(self.text, services)
+        (service,) = services
+        if service not in self._sections:
+            if len(self._sections) >= MAX_SECTIONS:
+                self._sections.clear()
+            self._sections[service] = sections_for(self.text, services)
+        return self._sections[service]
 
     def fits(self, blueprint: Blueprint, backends: Iterable[Backend]) -> bool:
         is_same = self.blueprint is blueprint or self.blueprint == blueprint
@@ -135,7 +167,7 @@ class _Frame:
             if (service := change.new.service) in following:
                 fresh[service] = {server.name: next(rest) for server in change.wanted.servers}
                 following[service] = change.applied(following[service], fresh[service])
-        sections = sections_for(self.text, fresh) if any(fresh.values()) else ""
+        sections = self._sections_for(fresh) if any(fresh.values()) else ""
         excerpt = _PLACE.sub(lambda place: "".join(fresh.get(place[1], {}).values()), sections)
         gone = [(change.new.service, name) for change in changes for name in change.gone]
         known = last.contents.options if last and last.contents else {}
@@ -147,3 +179,7 @@ class _Frame:
 
 def _shape(backends: Iterable[Backend]) -> list[tuple[bool, int]]:
     return [(bool(each.servers), each.check_interval_factor) for each in backends]
+
+
+def _nonempty(backends: Iterable[Backend]) -> frozenset[str]:
+    return frozenset(each.service for each in backends if each.servers)

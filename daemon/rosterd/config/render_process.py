@@ -29,7 +29,7 @@ from rosterd.config.render_protocol import CPU_S, LENGTH, MISTAKE, TEXTS, max_cp
 from rosterd.config.server_loops import separated
 from rosterd.config.template import Template
 from rosterd.config.template_engine import rendered
-from rosterd.config.template_types import Variables
+from rosterd.config.template_types import Loops, Variables
 from rosterd.errors import TemplateError
 
 MAX_MEMORY = 512 * 1024 * 1024
@@ -57,13 +57,10 @@ def _answer(request: bytes) -> tuple[bytes, list[bytes]]:
         return MISTAKE, [f"{template.label}: rendering takes more than {limit} MiB of memory".encode()]
 
 
-def _texts(
-    template: Template, variables: Sequence[Variables], max_text: int, loops: tuple[frozenset[str], bool] | None
-) -> Sequence[str]:
+def _texts(template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None) -> Sequence[str]:
     if loops is None:
         return [rendered(template, each, max_text) for each in variables]
-    nonempty, has_frame = loops
-    return separated(template, variables[0], nonempty, max_text, has_frame=has_frame)
+    return separated(template, variables[0], loops, max_text)
 
 
 def main() -> None:

@@ -26,7 +26,15 @@ from rosterd.config.render_child import RenderChild
 from rosterd.config.render_protocol import LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
-from rosterd.config.template_types import Separated, ServiceView, Variables, columns_of, with_columns
+from rosterd.config.template_types import (
+    Loops,
+    Separated,
+    ServiceView,
+    Variables,
+    columns_of,
+    known_variables,
+    with_columns,
+)
 from rosterd.config.template_variables import finished
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired
@@ -53,14 +61,22 @@ class Renders(Protocol):
     async def configuration(self, blueprint: Blueprint, variables: Variables) -> str:
         """Return the configuration that the blueprint's template makes of these variables."""
 
-    async def separated(
-        self, blueprint: Blueprint, variables: Variables, nonempty: frozenset[str], *, has_frame: bool
-    ) -> Separated:
+    async def separated(self, blueprint: Blueprint, variables: Variables, loops: Loops) -> Separated:
         """Return what `server_loops.separated` returns."""
 
 
 class _Ended(Exception):
     """The process has ended, or its answer is invalid."""
+
+
+class _Known:
+    """Variables that go with each change, pickled once."""
+
+    def __init__(self, variables: Variables) -> None:
+        self.variables, self._pickled = variables, _pickled(variables)
+
+    def __reduce__(self) -> tuple[object, tuple[bytes]]:
+        return known_variables, (self._pickled,)
 
 
 class Renderer:
@@ -70,6 +86,7 @@ class Renderer:
         """Use a process that was started earlier, or start one; the end of its start is not waited for."""
         self._one_at_a_time = asyncio.Lock()
         self._child = child or RenderChild()
+        self._known: _Known | None = None
 
     async def blueprint(self, settings: Settings, template: Template) -> Blueprint:
         """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
@@ -87,24 +104,27 @@ class Renderer:
         (text,) = await self.texts(blueprint.template, [variables])
         return finished(text, blueprint.without_servers.proxy)
 
-    async def separated(
-        self, blueprint: Blueprint, variables: Variables, nonempty: frozenset[str], *, has_frame: bool
-    ) -> Separated:
+    async def separated(self, blueprint: Blueprint, variables: Variables, loops: Loops) -> Separated:
         """Return what `server_loops.separated` returns."""
-        return Separated(*await self.texts(blueprint.template, [variables], loops=(nonempty, has_frame)))
+        return Separated(*await self.texts(blueprint.template, [variables], loops=loops))
 
     async def texts(
         self,
         template: Template,
         variables: Iterable[Variables],
         max_text: int = MAX_TEXT,
-        loops: tuple[frozenset[str], bool] | None = None,
+        loops: Loops | None = None,
     ) -> tuple[str, ...]:
         """Return the template's texts. Raises `TemplateError` with the file, and the line of a mistake."""
         variables = tuple(variables)
         max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
         servers = sum(len(service.servers) for each in variables for service in each.services)
-        request = await apart(servers, partial(_pickled, (template, variables, max_text, loops)))
+        sent: tuple[object, ...] = variables
+        if loops is not None and loops.changed is not None:
+            if self._known is None or self._known.variables is not variables[0]:
+                self._known = _Known(variables[0])
+            sent, servers = (self._known,), sum(len(each.servers) for each in loops.changed)
+        request = await apart(servers, partial(_pickled, (template, sent, max_text, loops)))
         count = len(variables) if loops is None else len(Separated._fields)
         async with self._one_at_a_time:
             for is_last in False, True:

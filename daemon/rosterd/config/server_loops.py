@@ -12,13 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any, Final, NoReturn
 
 from jinja2 import nodes
 
 from rosterd.config.template import Template
 from rosterd.config.template_engine import Sandbox, generated
-from rosterd.config.template_types import PLACEHOLDER, Separated, ServiceView, Variables
+from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import Server
 
@@ -37,27 +38,47 @@ class _Inseparable(Exception):
     pass
 
 
-def separated(
-    template: Template, variables: Variables, nonempty: Container[str], max_text: int, *, has_frame: bool
-) -> Separated:
-    """Return the lines of the servers in `variables`; `nonempty` are the services that have any, these or others.
-
-    Without `has_frame`, the sections of services without a server in `variables` are skipped.
-    """
-    run = _Run()
-    services = tuple(
-        replace(each, servers=_Servers(run, each, each.name in nonempty, has_frame))  # type: ignore[arg-type]
-        for each in variables.services
-    )
+def separated(template: Template, variables: Variables, loops: Loops, max_text: int) -> Separated:
+    """Return the frame and the lines of all servers in `variables`, or only the lines of `loops.changed`."""
+    has_frame = loops.changed is None
+    run, stand_ins = _stand_ins(_Same(variables), loops.nonempty, has_frame=has_frame)
+    run.begin()
+    wanted = variables.services if loops.changed is None else loops.changed
+    changed = {each.name: _with_stand_in(each, run, loops.nonempty, is_skipped=False) for each in loops.changed or ()}
+    services = tuple(changed.get(each.name, each) for each in stand_ins)
     try:
         for piece in generated(template, replace(variables, services=services), max_text, _Separating):
             run.pieces.append(piece)
     except (_Inseparable, TemplateError) as error:
         run.obstacle = run.obstacle or str(error)
-    lines = [line for each in variables.services for line in run.lines.get(each.name, ())]
-    if len(lines) != sum(len(each.servers) for each in variables.services):
+    lines = [line for each in wanted for line in run.lines.get(each.name, ())]
+    if len(lines) != sum(len(each.servers) for each in wanted):
         run.obstacle = run.obstacle or "a service's servers are not written by a loop of their own"
     return Separated(run.obstacle, "".join(run.pieces) if has_frame else "", "".join(lines))
+
+
+@dataclass(frozen=True, eq=False)
+class _Same:
+    """Compares variables by identity."""
+
+    variables: Variables
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Same) and other.variables is self.variables
+
+    def __hash__(self) -> int:
+        return id(self.variables)
+
+
+@lru_cache(maxsize=1)  # each change has the same variables, which may have a thousand services
+def _stand_ins(same: _Same, nonempty: frozenset[str], *, has_frame: bool) -> tuple[_Run, tuple[ServiceView, ...]]:
+    run = _Run()
+    return run, tuple(_with_stand_in(each, run, nonempty, is_skipped=not has_frame) for each in same.variables.services)
+
+
+def _with_stand_in(service: ServiceView, run: _Run, nonempty: Container[str], *, is_skipped: bool) -> ServiceView:
+    servers = _Servers(run, service, has_any=service.name in nonempty, is_skipped=is_skipped)
+    return replace(service, servers=servers)  # type: ignore[arg-type]
 
 
 @dataclass(slots=True)
@@ -68,6 +89,9 @@ class _Run:
     lines: dict[str, list[str]] = field(default_factory=dict)
     is_in_loop: bool = False
     obstacle: str = ""
+
+    def begin(self) -> None:
+        self.pieces, self.lines, self.is_in_loop, self.obstacle = [], {}, False, ""
 
     def refuse(self, why: str) -> NoReturn:
         self.obstacle = self.obstacle or why  # some tests of Jinja swallow exceptions
@@ -91,9 +115,8 @@ class _Run:
 class _Servers:
     """Stands in for `service.servers`."""
 
-    def __init__(self, run: _Run, service: ServiceView, has_any: bool, has_frame: bool) -> None:  # noqa: FBT001
-        self._run, self._service, self._has_any = run, service, has_any
-        self._is_skipped = not (has_frame or service.servers)
+    def __init__(self, run: _Run, service: ServiceView, *, has_any: bool, is_skipped: bool) -> None:
+        self._run, self._service, self._has_any, self._is_skipped = run, service, has_any, is_skipped
 
     def __bool__(self) -> bool:
         return self._has_any

@@ -5,8 +5,10 @@ Pure, and fast to import: the rendering process imports this module instead of t
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -101,6 +103,24 @@ class Variables:
 
 PLACEHOLDER: Final = "rosterd:servers"
 """The name in the `server` line that stands for all servers of a service."""
+
+
+class Loops(NamedTuple):
+    """What to render of a separable template. `nonempty` are the services that have servers.
+
+    `changed` are services with only the servers whose lines are wanted; the sections of all others are skipped. With
+    None, the frame and all lines are wanted.
+    """
+
+    nonempty: frozenset[str]
+    changed: tuple[ServiceView, ...] | None = None
+
+
+@lru_cache(maxsize=1)
+def known_variables(pickled: bytes) -> Variables:
+    """Return variables that the parent sends with each change, without reading them again."""
+    variables: Variables = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
+    return variables
 
 
 class Separated(NamedTuple):

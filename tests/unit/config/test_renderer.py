@@ -14,6 +14,7 @@ import pytest
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import MAX_FRAME, Template
+from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import variables
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.policy import View
@@ -125,8 +126,15 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     view, in_process = View(served={}, answering={}, health_score=0), InProcessRenderer()
     outcome = outcome_of(table_of(record("web-1")), blueprint, view, 0.0)
     assert outcome.desired == await renderer.desired(blueprint, outcome.decision.backends)
-    request = blueprint, blueprint.variables(outcome.decision.backends), frozenset({"nodes"})
-    assert await in_process.separated(*request, has_frame=True) == await renderer.separated(*request, has_frame=True)
+    with_servers, without, nodes = (
+        blueprint.variables(outcome.decision.backends),
+        blueprint.variables(()),
+        frozenset({"nodes"}),
+    )
+    change = without, Loops(nodes, with_servers.services)
+    for request in (with_servers, Loops(nodes)), change, change:
+        found = await renderer.separated(blueprint, *request)
+        assert (found, found.lines) == (await in_process.separated(blueprint, *request), "server web-1\n")
     aside = outcome.aside()
     assert await in_process.configuration(blueprint, aside) == await renderer.configuration(blueprint, aside)
 
