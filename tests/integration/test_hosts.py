@@ -65,7 +65,8 @@ def test_hosts_change_without_a_reload(balancer: Balancer) -> None:
     ]
     names = ["new.example.org", "example.com:*", "eu.example.com:*"]
     map_file = balancer.haproxy.config.with_name(f"{balancer.haproxy.config.name}.hosts")
-    assert map_file.read_text(encoding="utf-8") == "".join(f"{name} shop\n" for name in names)
+    lines = ["shop:CHECK new.example.org", *(f"{name} shop" for name in names)]
+    assert map_file.read_text(encoding="utf-8").splitlines() == lines
 
     balancer.kill_haproxy()
     balancer.start_haproxy()
