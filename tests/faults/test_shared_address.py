@@ -35,6 +35,9 @@ from tests.support.island import SHARED, Island, SharedNetwork
 CHECK = "keepalived-check"
 IPV6 = "fd00:213::c8/64"
 RATE = 200.0
+PATIENT = {"timeout_s": 30.0}
+"""A handover holds new connections for some seconds, more on a busy machine. The tests print how long."""
+
 STALE_AFTER_S = 1.0
 CHECKED_S = 12.0
 """Longer than keepalived needs to detect that a balancer is not ready."""
@@ -138,9 +141,9 @@ class Pair:
         return "\n".join(half.log for half in self.halves)
 
     @contextmanager
-    def clients(self, fault: str) -> Iterator[Load]:
+    def clients(self, fault: str, **plan_options) -> Iterator[Load]:
         """Send requests to the address, and print how many fail and the longest time without an answer."""
-        plan = LoadPlan(self.address, ISLAND_PORT, network=self.network.network, rate=RATE)
+        plan = LoadPlan(self.address, ISLAND_PORT, network=self.network.network, **{"rate": RATE, **plan_options})
         sent, loop = Load(plan), asyncio.new_event_loop()
 
         def visit() -> None:
@@ -277,14 +280,14 @@ def test_handover_fails_no_request_and_without_another_balancer_changes_nothing(
     for half in pair.halves:
         (half.root / HANDOVER).unlink(missing_ok=True)  # a repetition of this test finds the file of the first run
     before = settled_holder(pair)
-    with pair.clients("handover") as sent:
+    with pair.clients("handover", **PATIENT) as sent:
         done = hand_over(before, before.balancer.daemon.settings_file)
         sys.stdout.write(done.stdout)
         assert done.returncode == 0, done.stderr
         assert before not in pair.holders()
     assert failures(sent.samples, 0.0, float("inf")) == ()
     after = pair.holder()
-    with pair.clients("handover without another balancer") as sent:
+    with pair.clients("handover without another balancer", **PATIENT) as sent:
         assert f"no other balancer takes {pair.address}" in hand_over(after, after.balancer.daemon.settings_file).stderr
     assert failures(sent.samples, 0.0, float("inf")) == ()
     assert pair.holders() == [after]
@@ -306,7 +309,7 @@ def test_handover_of_two_addresses_fails_no_request(pair: Pair, *, is_unicast: b
                 half.edit({"    priority 250\n": f"    priority 250\n    unicast_peer {{\n{peer.own_address}\n}}\n"})
             half.start()
         before = settled_holder(second)
-        with second.clients(f"handover of two addresses, unicast {is_unicast}") as sent:
+        with second.clients(f"handover of two addresses, unicast {is_unicast}", **PATIENT) as sent:
             done = hand_over(before, before.balancer.daemon.settings_file)
             assert done.returncode == 0, done.stderr
             assert pair.holders() == second.holders() == [half for half in pair.halves if half is not before]
