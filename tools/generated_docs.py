@@ -24,11 +24,11 @@ from typing import Any, Final
 from prometheus_client import Metric
 
 from rosterd import compat
-from rosterd.admin.gauges import MetricsCollector
+from rosterd.admin.metrics import MetricsCollector
 from rosterd.api.overview import overview_of
 from rosterd.paths import ENV_PREFIX
 from rosterd.settings import Settings, needs_restart
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from serf_rpc.session_steps import TRANSITIONS, State
 from tests.bench import comparison
 from tests.bench import page as bench_page
@@ -92,7 +92,7 @@ Without a file every key has its default.
 METRICS_OPENING: Final = """\
 # Metrics
 
-<!-- Made by `python -m tools.generated_docs` from telemetry/counters.py and admin/gauges.py in daemon/rosterd. -->
+<!-- Made by `python -m tools.generated_docs` from telemetry/metrics.py and admin/metrics.py in daemon/rosterd. -->
 
 `/metrics` of the admin interface (`admin.listen`), as Prometheus reads it. Counters begin at zero with the process.
 No name of a member or a server is a label: how many series there are is bounded by the settings alone. HAProxy's own

@@ -14,11 +14,10 @@ from pydantic import BeforeValidator, ConfigDict, TypeAdapter
 from typing_extensions import get_original_bases, is_typeddict
 
 from rosterd import __version__, compat
-from rosterd.api import members, schema, server_rows
-from rosterd.api.overview import UNHEALTHY
-from rosterd.api.schema import Alive, Balancers, Explanation, Members, Ready, Status, TrafficHistory
-from rosterd.api.schema.haproxy import Reachability
-from rosterd.api.selection import MAX_LIMIT
+from rosterd.api import members, schema
+from rosterd.api import status as server_rows
+from rosterd.api.overview import MAX_LIMIT, UNHEALTHY
+from rosterd.api.schema import Alive, Balancers, Explanation, Members, Reachability, Ready, Status, TrafficHistory
 
 _SHAPES: Final = {
     "/healthz": Alive,

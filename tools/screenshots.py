@@ -22,7 +22,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from rosterd.cli.admin_address import AdminAddress
+from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import refresh, text_of
 from rosterd.cli.top_layout import LastAnswer, picture
 from tests.bench.children import Traffic

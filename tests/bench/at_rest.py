@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import psutil
 
-from rosterd.admin.http.single_flight import KEPT_S, MAX_KEPT_S, MAX_SHARE
+from rosterd.admin.cache import KEPT_S, MAX_HAPROXY_SHARE, MAX_KEPT_S
 from tests.bench.accounting import rss_mb, usage
 from tests.bench.figures import Figures, median, rounded
 from tests.bench.place import LONG_S, Place
@@ -66,7 +66,7 @@ def answers(place: Place) -> Iterator[tuple[str, float]]:
         for name, path in ANSWERS.items():
             took[name].append(_answer_s(place, path))
             if name in _OF_TRAFFIC:
-                time.sleep(min(MAX_KEPT_S, max(KEPT_S, took[name][-1] / MAX_SHARE)) + 0.1)
+                time.sleep(min(MAX_KEPT_S, max(KEPT_S, took[name][-1] / MAX_HAPROXY_SHARE)) + 0.1)
     yield from ((f"answer_{name}_s", rounded(median(times))) for name, times in took.items())
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rosterd.policy.ids import free_id
+from rosterd.policy.rules import free_id
 from tests.bench.accounting import usage
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
 from tests.bench.played_agent import web_name

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from haproxy.node import join_token
-from rosterd.config.good_template import FORMAT_FILE, GoodTemplate
+from rosterd.config.last_good import FORMAT_FILE, GoodTemplate
 from rosterd.config.template import Part, Template
 from tests.compat import interface
 from tests.compat.releases import FIRST, PRESENT, SECOND, TREE, ShippedBalancer, recorded

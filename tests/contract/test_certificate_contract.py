@@ -11,11 +11,15 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from rosterd.certificates.certificate import Certificate
-from rosterd.certificates.changes import CopyChange, Loaded, changes_of_copies, path_of
-from rosterd.certificates.copies import read_copies, write_copies
+from rosterd.certificates.changes import Certificate, CopyChange, Loaded, changes_of_copies, path_of
+from rosterd.certificates.keeper import (
+    CertificateRefused,
+    change_certificate,
+    loaded_certificates,
+    read_copies,
+    write_copies,
+)
 from rosterd.certificates.pem import read_certificate
-from rosterd.certificates.runtime import CertificateRefused, change_certificate, loaded_certificates
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from tests.support.authority import authority

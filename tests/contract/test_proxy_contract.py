@@ -14,8 +14,7 @@ from rosterd.errors import ProxyError, ProxyGarbled, ProxyUnreachable, ReloadFai
 from rosterd.model import Running
 from rosterd.proxy import socket as proxy_socket
 from rosterd.proxy.reload import Master, ReloadProof
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.socket import HAProxySocket, observe
 from tests.contract.subjects import KINDS, Subject, socket_of, subject
 from tests.support.haproxy_fake import HAProxyFake, Mood
 from tests.support.haproxy_process import BINARY, running_haproxy

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.certificates.copies import write_copies
+from rosterd.certificates.keeper import write_copies
 from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
 from tests.fixtures.render.record import CASES, FOLDER, TREE

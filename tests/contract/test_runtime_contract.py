@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.admin.traffic.traffic_reader import read_traffic
+from rosterd.admin.sources import read_traffic
 from rosterd.errors import ProxyError
 from rosterd.model import (
     Action,
@@ -38,15 +38,12 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.proxy.config_text.server_lines import ServerLines
+from rosterd.proxy.config_text.parser import ServerLines
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected, Result, is_word, lines_of
-from rosterd.proxy.runtime_api.replies import observation_of
-from rosterd.proxy.runtime_api.some_servers import SomeServers
-from rosterd.proxy.runtime_api.versions import version_of
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import carry_out, observe
-from rosterd.reconcile.planning.diff import compare
-from rosterd.reconcile.planning.runtime_step import Means
+from rosterd.proxy.runtime_api.master import version_of
+from rosterd.proxy.runtime_api.worker import PartialQuery, observation_of
+from rosterd.proxy.socket import HAProxySocket, carry_out, observe
+from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.reconcile.state import HAProxyState
 from rosterd.settings import ProxySettings, ServiceSettings
 from tests.contract.subjects import KINDS, Subject, simulated, socket_of, subject
@@ -182,7 +179,7 @@ async def test_server_is_added_changed_and_removed(haproxy: Subject, web: WebSer
 async def has_one_state(haproxy: Subject) -> bool:
     """True if a read of only this server agrees with a read of all. A change between the two reads returns False."""
     before, runtime = await observe(runtime_of(haproxy)), runtime_of(haproxy)
-    some = SomeServers.of(before, [("nodes", "web")])
+    some = PartialQuery.of(before, [("nodes", "web")])
     assert some is not None
     alone, after = some.running_by(await runtime.ask(some.question)), await observe(runtime)
     return before.backends == after.backends and alone is not None and alone.backends == after.backends
@@ -192,7 +189,7 @@ async def test_read_of_a_single_server_agrees_with_a_read_of_all(haproxy: Subjec
     """This holds from its first check to its removal."""
     added = AddServer("nodes", server_at(web.address, web.port), CHECK)
     empty = await observe(runtime_of(haproxy))
-    some = SomeServers.of(empty, [], [added])
+    some = PartialQuery.of(empty, [], [added])
     _, running = await carry_out(runtime_of(haproxy), [added], some=some)
     assert running.backends["nodes"].keys() == {"web"}
     await eventually(partial(has_one_state, haproxy))
@@ -202,7 +199,7 @@ async def test_read_of_a_single_server_agrees_with_a_read_of_all(haproxy: Subjec
         await eventually(partial(has_one_state, haproxy))
     last = await observe(runtime_of(haproxy))
     gone: list[Action] = [SetState("nodes", "web", AdminState.MAINT), RemoveServer("nodes", "web")]
-    results, running = await carry_out(runtime_of(haproxy), gone, some=SomeServers.of(last, [], gone))
+    results, running = await carry_out(runtime_of(haproxy), gone, some=PartialQuery.of(last, [], gone))
     assert results == (Done(), Done())
     assert not running.backends.get("nodes")
 
@@ -298,7 +295,7 @@ async def test_server_is_up_while_its_failing_check_is_ignored(failing: Subject)
     found = await server_of(failing)
     assert found is not None
     assert (found.up, found.check_off, found.check_failure.is_unreachable) == (True, True, True)
-    assert SomeServers.of(await observe(runtime_of(failing)), [], [ignored]) is None
+    assert PartialQuery.of(await observe(runtime_of(failing)), [], [ignored]) is None
     assert await results_of(failing, EnableChecks("nodes", "web")) == [Done()]
     await eventually(is_down)
 
@@ -332,7 +329,7 @@ async def test_addition_that_is_cut_short_is_completed(checking: Subject, web: W
         assert observed.manual.all == {}
         found = running.backends["nodes"]["web"]
         assert found.checked or not found.serves or found.weight == 0
-        plan = compare(wanted, running, Means())
+        plan = compare(wanted, running, PlanningContext())
         if isinstance(plan, Nothing):
             break
         assert isinstance(plan, Runtime)

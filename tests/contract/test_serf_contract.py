@@ -12,11 +12,8 @@ import pytest
 
 from rosterd.errors import SerfAuthRefused, SerfRefused, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
-from rosterd.serf.anti_entropy import AntiEntropy
-from rosterd.serf.round_trips import round_trips
-from rosterd.serf.rpc_call import join
-from rosterd.serf.seed_joiner import SeedJoiner
-from rosterd.serf.seed_list import Seed
+from rosterd.serf.rpc import join, round_trips
+from rosterd.serf.seeds import AntiEntropy, Seed, SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
 from tests.contract.serf_wires import FakeWire, RealWire, RecordingListener, Wire
 from tests.support.loopback import free_port

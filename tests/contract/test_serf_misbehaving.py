@@ -18,9 +18,8 @@ import structlog
 from rosterd.errors import SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.serf.act_event import EVENT, Act, payload_of
-from rosterd.serf.balancer_responder import BalancerResponder
-from rosterd.serf.seed_joiner import SeedJoiner
-from rosterd.serf.seed_list import Seed
+from rosterd.serf.balancer_query import BalancerResponder
+from rosterd.serf.seeds import Seed, SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
 from tests.contract.serf_wires import RecordingListener, eventually
 from tests.support.loopback import free_port

@@ -20,8 +20,7 @@ from compose.traffic.load import Load, LoadPlan, failures
 from compose.waiting import ask_until
 from rosterd.errors import ProxyError
 from rosterd.model import Running
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.socket import HAProxySocket, observe
 from tests.support.answering import answering
 from tests.support.balancer import replace
 from tests.support.frozen import freeze

@@ -25,8 +25,7 @@ from pathlib import Path
 import pytest
 
 from compose.traffic.load import Load, LoadPlan, failures
-from rosterd.cli.address_handover import HANDOVER
-from rosterd.cli.shared_address import CONFIGURATION, SharedAddress, configuration
+from rosterd.cli.shared_address import CONFIGURATION, HANDOVER, SharedAddress, configuration
 from rosterd.settings import load as load_settings
 from tests.support.balancer import HAPROXY_HOME, Balancer, throughout, until
 from tests.support.haproxy_process import ISLAND_PORT

@@ -20,11 +20,12 @@ from rosterd.escaping import printable, raw_of
 from rosterd.members.table import EMPTY, advance
 from rosterd.members.validation import parse_member
 from rosterd.model import Member, MemberRecord, RemoveServer
-from rosterd.policy import View, decide
-from rosterd.proxy.config_text.contents import frame_changes, read_contents
-from rosterd.proxy.config_text.server_lines import ServerLines
+from rosterd.policy import PolicyInput, decide
+from rosterd.proxy.config_text.parser import ServerLines, frame_changes, read_contents
 from rosterd.proxy.config_text.start_requirements import read_needs
-from rosterd.proxy.runtime_api import master, messages, replies
+from rosterd.proxy.runtime_api import master
+from rosterd.proxy.runtime_api import master as messages
+from rosterd.proxy.runtime_api import worker as replies
 from rosterd.proxy.runtime_api.actions import result_of, split_replies
 from rosterd.settings import PolicySettings, ServiceSettings
 from serf_rpc import SerfRpcError, requests
@@ -102,7 +103,7 @@ def member(data: bytes) -> None:
     assert raw_of(printable(name)) == name
     found = parse_member(record)
     table, _ = advance(EMPTY, [record], 0.0, served=())
-    decision = decide(table, SERVICES, View(served={}, answering={}, health_score=0), PolicySettings(), 0.0)
+    decision = decide(table, SERVICES, PolicyInput(served={}, answering={}, health_score=0), PolicySettings(), 0.0)
     served = [server for backend in decision.backends for server in backend.servers]
     if not isinstance(found, Member):
         assert served == []

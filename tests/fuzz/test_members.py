@@ -20,13 +20,11 @@ import pytest
 from rosterd.members.table import EMPTY, advance
 from rosterd.members.validation import parse_member
 from rosterd.model import Backend, Desired, Member, MemberRecord, Nothing
-from rosterd.policy import View, decide
+from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.config_text.host_map import map_of
-from rosterd.proxy.runtime_api.replies import OBSERVE_WITH_SESSIONS
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import carry_out, observe
-from rosterd.reconcile.planning.diff import compare
-from rosterd.reconcile.planning.runtime_step import Means
+from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
+from rosterd.proxy.socket import HAProxySocket, carry_out, observe
+from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.settings import PolicySettings, ProxySettings, ServiceSettings
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.rendering import compile_template, render
@@ -104,7 +102,7 @@ def decided(seed: int, number: int) -> tuple[tuple[Backend, ...], tuple[MemberRe
     """Return the decision on a batch, and the batch."""
     records = tuple({record.name: record for record in hostile_members(seed, number)}.values())
     table, _ = advance(EMPTY, records, 0.0, served=())
-    return decide(table, SERVICES, View(served={}, answering={}, health_score=0), LIMITS, 0.0).backends, records
+    return decide(table, SERVICES, PolicyInput(served={}, answering={}, health_score=0), LIMITS, 0.0).backends, records
 
 
 def proxy_of(haproxy: HAProxyProcess) -> ProxySettings:
@@ -183,7 +181,7 @@ async def converge(socket: HAProxySocket, desired: Desired) -> None:
     async with asyncio.timeout(60.0):
         while True:
             running = await observe(socket, OBSERVE_WITH_SESSIONS)
-            plan = compare(desired, running, Means())
+            plan = compare(desired, running, PlanningContext())
             if isinstance(plan, Nothing):
                 return
             if plan.actions:
@@ -200,7 +198,7 @@ def test_hostile_members_do_not_change_serving_servers(seed: int) -> None:
         for number in range(200)
     ]
     table, _ = advance(EMPTY, good, 0.0, served=())
-    before = decide(table, SERVICES, View(served={}, answering={}, health_score=0), LIMITS, 0.0)
+    before = decide(table, SERVICES, PolicyInput(served={}, answering={}, health_score=0), LIMITS, 0.0)
     dice = random.Random(seed)  # noqa: S311  seeded
     hostile = {record.name: record for record in hostile_members(seed, PER_BATCH)}
     # Half of them claim the address and port of a serving server.
@@ -211,6 +209,6 @@ def test_hostile_members_do_not_change_serving_servers(seed: int) -> None:
         for record in hostile.values()
     ]
     table, _ = advance(table, [*good, *claims], 1.0, served=())
-    after = decide(table, SERVICES, View(served=before.lines, answering={}, health_score=0), LIMITS, 1.0)
+    after = decide(table, SERVICES, PolicyInput(served=before.lines, answering={}, health_score=0), LIMITS, 1.0)
     assert len(before.lines["nodes"]) == len(good)
     assert before.lines["nodes"].items() <= after.lines["nodes"].items()

@@ -16,8 +16,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.model import Address
-from rosterd.system.interfaces import read_addresses
-from rosterd.system.local_addresses import STALE, UNKNOWN, LocalAddresses
+from rosterd.system.network import STALE, UNKNOWN, LocalAddresses, read_addresses
 from tests.support.balancer import until
 from tests.support.island import Island
 

@@ -21,14 +21,14 @@ from typer.testing import CliRunner, Result
 
 from rosterd import __version__
 from rosterd.admin.client import ask, follow
-from rosterd.admin.http.connections import MAX_STREAMS
 from rosterd.admin.http.contract import STREAM
+from rosterd.admin.http.listener import MAX_STREAMS
 from rosterd.cli import app
 from rosterd.errors import DaemonUnreachable
 from rosterd.members.table import EMPTY
 from rosterd.model import Reason, ReasonKind, Reload, Running
 from rosterd.paths import SETTINGS_FILE
-from rosterd.reconcile.planning.next_plan import Planned
+from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report
 from rosterd.settings import AdminSettings, PolicySettings, ServiceSettings
 from tests.support.answers import members_answer

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from rosterd.model import AdminState
-from rosterd.proxy.runtime_api.show_stat import stat_rows
+from rosterd.proxy.runtime_api.stats import stat_rows
 from tests.support.balancer import Balancer, WebNode
 from tests.support.frozen import freeze
 

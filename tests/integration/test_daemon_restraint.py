@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.api.troubles import OPEN_GOSSIP
+from rosterd.api.problems import OPEN_GOSSIP
 from tests.support.balancer import Balancer, throughout
 
 QUIET = {"reload": {"debounce_s": 1.5, "max_delay_s": 3.0}}

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from rosterd.api.troubles import OPEN_GOSSIP
+from rosterd.api.problems import OPEN_GOSSIP
 from tests.support.balancer import Balancer, WebNode, throughout
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.good_template import GOOD_TEMPLATE
+from rosterd.config.last_good import GOOD_TEMPLATE
 from tests.support.balancer import Balancer, replace
 from tests.support.hanging import ENVIRON, hanging
 from tests.support.rendering import command_line, rendering_processes

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from rosterd.telemetry.event_limit import MAX_EVENTS
+from rosterd.telemetry.events import MAX_MEMBER_EVENTS
 from tests.support.balancer import Balancer
 from tests.support.loopback import free_address
 from tests.support.serf_fake import FakeAgent, FakeMember
@@ -114,7 +114,7 @@ def test_member_that_toggles_a_tag_is_damped(tmp_path: Path) -> None:
             )
         assert len(changes) <= MAX_CHANGES
         lines = balancer.daemon.log.splitlines()[mark:]
-        assert sum('"member":"toggler"' in line.replace(": ", ":") for line in lines) <= 2 * MAX_EVENTS
+        assert sum('"member":"toggler"' in line.replace(": ", ":") for line in lines) <= 2 * MAX_MEMBER_EVENTS
 
 
 CROWD = 20

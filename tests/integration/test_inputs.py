@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.api.member_records import records_of
+from rosterd.api.members import records_of
 from rosterd.errors import MembersFileError, SettingsError
 from rosterd.settings import load
 from tests.support.documented import TREE

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from rosterd.proxy.runtime_api.show_stat import stat_rows
-from rosterd.proxy.runtime_api.versions import BACKENDS_SINCE, version_of
+from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
+from rosterd.proxy.runtime_api.stats import stat_rows
 from tests.support.balancer import Balancer
 
 KEPT_SINCE = (3, 0)

@@ -22,8 +22,7 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd.proxy.installer import Applied, Checker, Installer
 from rosterd.proxy.reload import Master
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import free_address, free_port

@@ -16,8 +16,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.errors import KeysError
-from rosterd.serf.key_rotation import KeyTable, key_rotation
-from rosterd.serf.keyring import Keyring
+from rosterd.serf.keys import Keyring, KeyTable, key_rotation
 from tests.support.balancer import until
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent

@@ -28,8 +28,7 @@ from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.socket import HAProxySocket, observe
 from tests.support.frozen import freeze
 from tests.support.haproxy_process import BINARY, HAProxyProcess, running_haproxy
 from tests.support.loopback import free_address

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from rosterd.proxy.runtime_api.versions import BACKENDS_SINCE, version_of
+from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
 from tests.support.balancer import PROGRAM, Balancer
 
 

@@ -23,8 +23,7 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import map_of
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.planning.diff import compare
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from tests.support.frozen import freeze

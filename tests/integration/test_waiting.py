@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from rosterd.model.running import WAIT_SERVER
-from rosterd.proxy.runtime_api.show_stat import SHOW_SERVER_STAT, parse_sessions
+from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, parse_sessions
 from tests.support.balancer import Balancer
 from tests.support.web_server import WebServer
 

@@ -17,8 +17,8 @@ from typing import Any
 from aiohttp import web
 
 from rosterd.admin import page
-from rosterd.admin.traffic.charts import charts
-from rosterd.admin.traffic.traffic_history import TrafficHistory
+from rosterd.admin.charts import charts
+from rosterd.admin.traffic import TrafficHistory
 from rosterd.api.explain import explanation
 from tests.support.loopback import free_address
 from tests.support.reports import at_work

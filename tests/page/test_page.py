@@ -11,7 +11,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from rosterd.admin.page import MAX_SERVERS
-from rosterd.api.balancer_lines import BALANCER_TITLES
+from rosterd.api.wording import BALANCER_TITLES
 from tests.page.axe import violations
 from tests.page.browser import Browser, Look
 from tests.page.scenes import HOSTILE, Json, changed, event, joined, quiet, server, service, troubled

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.settings import Settings
 from tests.support.rendering import blueprint_of, compile_template
 
@@ -42,7 +42,7 @@ class Manner:
         return Settings.model_validate({"proxy": proxy, "services": [{"name": "nodes", **self.service}]})
 
     @cached_property
-    def blueprint(self) -> Blueprint:
+    def blueprint(self) -> ConfigRevision:
         """The blueprint of settings and template.
 
         It is shared by all seeds, because it takes as long as a fifth of a seed.

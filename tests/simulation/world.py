@@ -15,7 +15,7 @@ from rosterd.errors import SerfUnreachable
 from rosterd.model import MemberRecord, Nothing, Running, Server
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import ServiceSettings
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from rosterd.weights.ejection import Ejection, Outliers
 from tests.simulation.direct_socket import directly
 from tests.simulation.haproxy import DaemonDied, SimulatedHAProxy

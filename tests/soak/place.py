@@ -23,9 +23,8 @@ from compose.local.run_directory import RunDirectory
 from compose.traffic.client import get_object
 from compose.waiting import WaitedInVainError
 from rosterd.errors import ProxyError
-from rosterd.proxy.runtime_api.replies import OBSERVE
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.runtime_api.worker import OBSERVE
+from rosterd.proxy.socket import HAProxySocket, observe
 from tests.bench.samples import number_of
 from tests.soak import census
 from tests.soak.health import cluster_problems

@@ -9,10 +9,8 @@ import json
 from typing import Any
 
 from rosterd.api import members, schema
-from rosterd.api.overview import overview_of
-from rosterd.api.selection import EVERYTHING
-from rosterd.api.server_rows import server_rows
-from rosterd.api.status import page_of, status_frame
+from rosterd.api.overview import EVERYTHING, overview_of
+from rosterd.api.status import page_of, server_rows, status_frame
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.reconcile.report import Report
 

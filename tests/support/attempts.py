@@ -6,15 +6,15 @@ import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.errors import ProxyError
 from rosterd.model import Reason, ReasonKind, Reload
-from rosterd.policy import View
+from rosterd.policy import PolicyInput
 from rosterd.reconcile.attempts import Attempts
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import Settings
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from tests.support.members import record, table_of
 from tests.support.rendering import blueprint_of, compile_template, outcome_of
 
@@ -33,10 +33,10 @@ RELOAD = Reload((Reason(ReasonKind.STRUCTURE, "template or settings"),))
 KEPT = Path("/var/lib/rosterd/rejected.cfg")
 
 
-def outcome(blueprint: Blueprint, *members: str) -> Outcome:
+def outcome(blueprint: ConfigRevision, *members: str) -> Outcome:
     """Return the desired state by this blueprint with these members."""
     table = table_of(*(record(name, f"10.0.0.{number}") for number, name in enumerate(members or ("web-1",), 1)))
-    return outcome_of(table, blueprint, View(served={}, answering={}, health_score=0), 0)
+    return outcome_of(table, blueprint, PolicyInput(served={}, answering={}, health_score=0), 0)
 
 
 @dataclass

@@ -33,7 +33,7 @@ import psutil
 
 from compose.traffic.load import Load, LoadPlan, failures
 from rosterd.model import Running, RunningServer
-from rosterd.proxy.runtime_api.replies import OBSERVE, parse_observation
+from rosterd.proxy.runtime_api.worker import OBSERVE, parse_observation
 from tests.support import forked_rosterd
 from tests.support.forked_rosterd import ForkedProcess
 from tests.support.haproxy_process import BINARY, HAProxyProcess

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from rosterd.members.table import EMPTY, advance
 from rosterd.model import MemberRecord, Server, Status
-from rosterd.policy import Decision, View, decide
-from rosterd.policy.endpoint_history import EndpointHistory, Lines
+from rosterd.policy import Decision, PolicyInput, decide
+from rosterd.policy.inputs import EndpointHistory, ServersByBackend
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import record
 
@@ -14,7 +14,7 @@ NO_MINIMUM = ServiceSettings(name="nodes", min_servers=0)
 """The same service without a minimum: a held server is removed when its own hold time has expired."""
 
 LIMITS = PolicySettings()
-VIEW = View(served={}, answering={}, health_score=0)
+VIEW = PolicyInput(served={}, answering={}, health_score=0)
 HOLD, LONGEST = LIMITS.hold_s, LIMITS.max_hold_s
 
 
@@ -34,7 +34,7 @@ class Balancer:
         self.health_score = 0
         self.agent_answers = True
         self.history = EndpointHistory()
-        self._noted: Lines = {}
+        self._noted: ServersByBackend = {}
 
     def receives(self, now: float, *records: MemberRecord) -> Decision:
         """Receive a reply of the agent, and decide."""
@@ -52,7 +52,7 @@ class Balancer:
         }
         self.history = self.history.after(self._noted, lines, self.limits.max_hold_s, now)
         self._noted = lines
-        view = View(
+        view = PolicyInput(
             served=lines,
             answering={**answering, **self.answering},
             health_score=self.health_score,

@@ -16,14 +16,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from compose.local.network import rows_of_listeners
-from rosterd.proxy.runtime_api.versions import version_of
+from rosterd.proxy.runtime_api.master import version_of
 from tests.support.loopback import free_address, free_port
 from tests.support.versions import require_haproxy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rosterd.proxy.runtime_api.versions import Version
+    from rosterd.proxy.runtime_api.master import Version
     from tests.support.island import Island
 
 BINARY = os.environ.get("HAPROXY", "haproxy")

@@ -8,14 +8,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import count
 
-from rosterd.admin.insight import Insight
 from rosterd.admin.server import serving
-from rosterd.model.balancer import BalancerState
-from rosterd.proxy.runtime_api.old_sessions import OldWorker
+from rosterd.admin.sources import DataSources
+from rosterd.model.member import BalancerState
+from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.reconcile.report import Report
-from rosterd.telemetry.counters import Metrics
-from rosterd.telemetry.event_buffer import EventBuffer
+from rosterd.telemetry.events import EventBuffer
+from rosterd.telemetry.metrics import Metrics
 
 STARTS_WITHIN_S = 60.0
 
@@ -25,7 +25,7 @@ def insight(
     history: EventBuffer | None = None,
     metrics: Metrics | None = None,
     states: Mapping[str, BalancerState] | None = None,
-) -> Insight:
+) -> DataSources:
     """Return an insight into this report; without a `history`, there are no events.
 
     `states` are the answers of other balancers.
@@ -45,7 +45,7 @@ def insight(
 
     versions = count()  # each read may find a new state
 
-    return Insight(
+    return DataSources(
         report,
         lambda: next(versions),
         history or EventBuffer("ab12"),

@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rosterd.config.blueprint import Blueprint
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, TemplateText
-from rosterd.config.good_template import GoodTemplate
-from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.last_good import GoodTemplate
+from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.errors import ConfigRefused
 from rosterd.model import MemberRecord, Snapshot
@@ -21,17 +21,17 @@ from rosterd.proxy.installer import Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile import parts as loop_parts
-from rosterd.reconcile.events.journal import Journal
-from rosterd.reconcile.long_steps import LongSteps
-from rosterd.reconcile.next_look import MIN_SERVERS
-from rosterd.reconcile.parts import Surroundings
+from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.observer import MIN_SERVERS
+from rosterd.reconcile.parts import Dependencies
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.reporter import report_of
-from rosterd.reconcile.watches.lone_servers import OwnCheck, passes
+from rosterd.reconcile.weighting import OwnCheck, passes
 from rosterd.settings import Settings
+from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
 from tests.support.haproxy_fake import HAProxyFake
 from tests.support.rendering import InProcessRenderer, blueprint_of, combine_in_process, compile_template
@@ -144,7 +144,7 @@ class Loop:
     directory: Path
     haproxy: HAProxyFake
     settings: Settings
-    blueprint: Blueprint
+    blueprint: ConfigRevision
     now: float = 1000.0
     tick_s: float = 0.0
     """Seconds by which the clock advances at each reading, for code that waits until a deadline."""
@@ -175,7 +175,7 @@ class Loop:
             self.clock,
         )
         parts = loop_parts.Loop(
-            Surroundings(
+            Dependencies(
                 pid=1,
                 edits=self.edits,
                 good_template=GoodTemplate(self.directory),
@@ -224,7 +224,7 @@ class Loop:
             await self.controller.file_sync.settle()
 
 
-def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLATE) -> Blueprint:
+def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLATE) -> ConfigRevision:
     """Return the blueprint of a template, by default the loop's own, with an addition at its end."""
     return blueprint_of(settings, compile_template(template + addition, "haproxy.cfg.j2"))
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rosterd.config import template_variables as rendering
-from rosterd.config.blueprint import Blueprint, trial_of
+from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.server_loops import separated
 from rosterd.config.template import MAX_TEXT, Part, Template
 from rosterd.config.template_engine import compiled, rendered
@@ -15,11 +15,11 @@ from rosterd.config.template_rules import rule_samples
 from rosterd.config.template_types import Variables
 from rosterd.members.table import Table
 from rosterd.model import Backend, Desired
-from rosterd.policy import View
+from rosterd.policy import PolicyInput
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
-from rosterd.settings.effective import effective_service
+from rosterd.settings.schema import effective_service
 from tests.support.forked_rosterd import RENDERER
 
 WHOLE_TEMPLATE = """\
@@ -72,17 +72,17 @@ def structure_digest(template: Template, proxy: ProxySettings, services: Iterabl
     return rendering.structure_digest(template, trial(template, proxy, services))
 
 
-def blueprint_of(settings: Settings, template: Template) -> Blueprint:
+def blueprint_of(settings: Settings, template: Template) -> ConfigRevision:
     """Combine settings and template."""
-    return Blueprint.of(settings, template, [rendered(template, each) for each in trial_of(settings)])
+    return ConfigRevision.of(settings, template, [rendered(template, each) for each in trial_of(settings)])
 
 
-async def combine_in_process(settings: Settings, template: Template) -> Blueprint:
+async def combine_in_process(settings: Settings, template: Template) -> ConfigRevision:
     """Combine settings and template as `combine_apart` does."""
     return blueprint_of(settings, template)
 
 
-def desired_of(blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
+def desired_of(blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
     """Return the desired state with these servers."""
     return blueprint.desired(backends, rendered(blueprint.template, blueprint.variables(backends)))
 
@@ -90,11 +90,11 @@ def desired_of(blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
 class InProcessRenderer:
     """Renders in the test's own process; tests/unit/config/test_renderer.py compares it with the real renderer."""
 
-    async def desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
+    async def desired(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Return the desired state with these servers."""
         return desired_of(blueprint, backends)
 
-    async def configuration(self, blueprint: Blueprint, variables: Variables) -> str:
+    async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
         """Return the template's text with these variables."""
         return rendering.finished(rendered(blueprint.template, variables), blueprint.settings.proxy)
 
@@ -102,7 +102,9 @@ class InProcessRenderer:
         return separated(blueprint.template, variables, loops, MAX_TEXT)
 
 
-def outcome_of(table: Table, blueprint: Blueprint, view: View, now: float, last: Outcome | None = None) -> Outcome:
+def outcome_of(
+    table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None = None
+) -> Outcome:
     """Decide and render."""
     decision, desired = next_decision(table, blueprint, view, now, last)
     return Outcome(table, blueprint, view, decision, desired or desired_of(blueprint, decision.backends))

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 from ipaddress import IPv4Address
 
-from rosterd.certificates.certificate import CertificateFile
+from rosterd.certificates.changes import CertificateFile
 from rosterd.members.table import EMPTY, advance, inherit
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer
 from rosterd.model.fingerprint import of_desired, of_running
-from rosterd.policy import View, decide
-from rosterd.proxy.runtime_api.old_sessions import OldWorker, Session
+from rosterd.policy import PolicyInput, decide
+from rosterd.proxy.runtime_api.master import OldWorker, Session
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
-from rosterd.reconcile.planning.next_plan import Planned
+from rosterd.reconcile.health import NO_DETAILS
+from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import LastReload, Report
-from rosterd.reconcile.state.health import NO_DETAILS
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record, table_of
 
@@ -91,7 +91,7 @@ def at_work() -> Report:
     table = table_of(
         record("web-1", "10.0.0.1"), record("web-2", "10.0.0.2"), record("bad", port="x"), record("web-3", "10.0.0.1")
     )
-    first = decide(table, (NODES,), View(served={}, answering={}, health_score=0), PolicySettings(), 0)
+    first = decide(table, (NODES,), PolicyInput(served={}, answering={}, health_score=0), PolicySettings(), 0)
     fallen = (record("web-1", "10.0.0.1"), record("web-2", "10.0.0.2", "failed"), record("bad", port="x"))
     web_3 = record("web-3", "10.0.0.1")
     table, _ = advance(table, (*fallen, web_3), 50.0, served=EVERY_NAME)
@@ -101,7 +101,7 @@ def at_work() -> Report:
     decision = decide(
         table,
         (NODES,),
-        View(served=first.lines, answering={}, health_score=0, damped_until={"web-4": 140.0}),
+        PolicyInput(served=first.lines, answering={}, health_score=0, damped_until={"web-4": 140.0}),
         PolicySettings(),
         60,
     )
@@ -134,18 +134,22 @@ def each_status() -> Report:
     inherited = decide(
         table_of(record("inherited", "10.0.0.9")),
         (NODES,),
-        View(served={}, answering={}, health_score=0),
+        PolicyInput(served={}, answering={}, health_score=0),
         PolicySettings(),
         0,
     )
-    first = decide(table, (NODES,), View(served=inherited.lines, answering={}, health_score=0), PolicySettings(), 0)
+    first = decide(
+        table, (NODES,), PolicyInput(served=inherited.lines, answering={}, health_score=0), PolicySettings(), 0
+    )
     later = [
         record("alive", at["alive"]),
         record("bad", at["bad"], port="x"),
         record("failed", at["failed"], "failed"),
     ]
     table, _ = advance(table, later, 1, served=EVERY_NAME)
-    decision = decide(table, (NODES,), View(served=first.lines, answering={}, health_score=0), PolicySettings(), 1)
+    decision = decide(
+        table, (NODES,), PolicyInput(served=first.lines, answering={}, health_score=0), PolicySettings(), 1
+    )
     return replace(
         EARLY, table=table, decision=decision, planned=Planned(Nothing()), complete=True, agent_error="", proxy_error=""
     )

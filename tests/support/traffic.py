@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 
-from rosterd.admin.traffic.traffic_history import SLOT_S, SLOTS, TrafficHistory
-from rosterd.proxy.runtime_api.service_counters import Counters
+from rosterd.admin.traffic import SLOT_S, SLOTS, TrafficHistory
+from rosterd.proxy.runtime_api.stats import ServiceCounters
 
 
 def busy_hour(now: float, *services: str) -> TrafficHistory:
@@ -22,7 +22,7 @@ def busy_hour(now: float, *services: str) -> TrafficHistory:
         new = int(400 + 150 * math.sin(slot / 25))
         requests += new
         errors += new if is_out else 0
-        counters = Counters(requests, requests // 50, errors, requests // 100, 900 if slot % 50 == 7 else 12)
+        counters = ServiceCounters(requests, requests // 50, errors, requests // 100, 900 if slot % 50 == 7 else 12)
         if slot in (begin - 6, end):
             history.note_changes(at, [("servers.changed", f"ab12.{slot}")])
         history.add(at, dict.fromkeys(services, counters), dict.fromkeys(services, (0 if is_out else 3, 3)))

@@ -17,7 +17,7 @@ from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
 from rosterd.errors import RosterdError
 from rosterd.model import Change, Server, Transition
-from rosterd.reconcile.events import member_events
+from rosterd.reconcile import journal as member_events
 from rosterd.settings import CheckSettings, Settings
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
@@ -107,7 +107,7 @@ def test_events_are_literals() -> None:
     """The only exceptions are the events of members."""
     found = events_of_source()
     nameless = {Path(event.where.rpartition(":")[0]).name for event in found if event.name is None}
-    assert nameless == {"member_events.py"}
+    assert nameless == {"journal.py"}
 
 
 def test_log_events_are_complete() -> None:

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from rosterd import compat
-from rosterd.settings.variables import variable_of
+from rosterd.settings.load import variable_of
 from tests.compat import interface
 from tests.compat.releases import COMMITS, TREE, recorded
 from tests.support import forked_rosterd

@@ -11,27 +11,25 @@ from aiohttp import ETag
 from rosterd import compat
 from rosterd.admin import page
 from rosterd.admin.balancer_view import BalancerView
-from rosterd.admin.cached_answer import CachedAnswer
+from rosterd.admin.cache import CachedAnswer
+from rosterd.admin.charts import charts
 from rosterd.admin.cluster_picture import MAX_LINES, MAX_SERVICES
-from rosterd.admin.gauges import FORMATS, Collected, Format, MetricsCollector, OldWorkers
-from rosterd.admin.http.conditional_get import Tagged, tagged
-from rosterd.admin.insight import Insight
-from rosterd.admin.overviews import Overviews
-from rosterd.admin.table_answers import MemberTable, OfHAProxy, StatusTable
-from rosterd.admin.table_routes import TableRoute
-from rosterd.admin.traffic.charts import charts
-from rosterd.admin.traffic.traffic_answer import traffic_answer
-from rosterd.api import members, server_rows
-from rosterd.api.overview import ALL, UNHEALTHY
+from rosterd.admin.http.responses import Tagged, tagged
+from rosterd.admin.metrics import FORMATS, Collected, Format, MetricsCollector, OldWorkers
+from rosterd.admin.sources import DataSources, Overviews
+from rosterd.admin.tables import MemberTable, OfHAProxy, StatusTable, TableRoute
+from rosterd.admin.traffic import traffic_answer
+from rosterd.api import members
+from rosterd.api import status as server_rows
+from rosterd.api.overview import ALL, EVERYTHING, UNHEALTHY
 from rosterd.api.schema import Status, TrafficHistory
-from rosterd.api.selection import EVERYTHING
-from rosterd.system.slices import in_slices
+from rosterd.system.event_loop import in_slices
 
 
 class AnswerCache:
     """The expensive answers, each made once for all visitors."""
 
-    def __init__(self, insight: Insight) -> None:
+    def __init__(self, insight: DataSources) -> None:
         """Connect the answers with the daemon's state; none is made yet."""
         self._insight = insight
         version, clock = insight.version, time.monotonic

@@ -13,8 +13,8 @@ import time
 import structlog
 from aiohttp import web
 
-from rosterd.admin.http.single_flight import SingleFlight
-from rosterd.admin.insight import Insight
+from rosterd.admin.cache import SingleFlight
+from rosterd.admin.sources import DataSources
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting
 from rosterd.api.schema import Balancers
 from rosterd.errors import SerfError
@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 class BalancerView:
     """What all balancers serve, for every visitor."""
 
-    def __init__(self, insight: Insight) -> None:
+    def __init__(self, insight: DataSources) -> None:
         """Start without an answer; nothing is asked yet."""
         self._insight = insight
         self._flight = SingleFlight(self._ask, time.monotonic)

@@ -21,8 +21,7 @@ from typing import Any, NoReturn, Protocol, TypeVar
 from urllib.parse import parse_qs
 
 from rosterd import __version__, compat
-from rosterd.admin.http.certificate_file import certificate_in
-from rosterd.admin.http.contract import ALIVE_EVERY_S, MARK, STREAM
+from rosterd.admin.http.contract import ALIVE_EVERY_S, MARK, STREAM, certificate_in
 from rosterd.errors import DaemonTooOld, DaemonUnreachable, RosterdError
 from rosterd.escaping import escaped
 from rosterd.paths import UNIX_PREFIX

@@ -22,11 +22,10 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
-from rosterd.admin.http.conditional_get import JSON_HEADERS
+from rosterd.admin.http.connection import visitor_of
 from rosterd.admin.http.contract import ALIVE_EVERY_S, STREAM
-from rosterd.admin.http.request_handler import visitor_of
-from rosterd.admin.http.sliced_response import Sender
-from rosterd.telemetry.event_buffer import MAX_EVENTS, EventBuffer, Json
+from rosterd.admin.http.responses import JSON_HEADERS, Sender
+from rosterd.telemetry.events import MAX_EVENTS, EventBuffer, Json
 
 FINAL_EVENTS_S = 0.5
 """How long readers may take to read the last events when the daemon stops."""

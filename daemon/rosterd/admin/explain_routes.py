@@ -11,8 +11,8 @@ import asyncio
 from aiohttp import web
 
 from rosterd.admin import page
-from rosterd.admin.insight import Insight
-from rosterd.admin.uncached_answers import UncachedAnswers
+from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.sources import DataSources
 from rosterd.api.explain import explanation
 from rosterd.api.schema import Explanation
 from rosterd.errors import SettingsError
@@ -22,7 +22,7 @@ MAX_NAME = 6 * MAX_NAME_BYTES
 """Maximum length of a name in an answer, which repeats it. One byte may be shown by an escape of six characters."""
 
 
-def explain_routes(insight: Insight, answers: UncachedAnswers) -> list[web.RouteDef]:
+def explain_routes(insight: DataSources, answers: UncachedAnswers) -> list[web.RouteDef]:
     """Return the two routes."""
 
     async def explained(request: web.Request, what_if: str) -> Explanation:

@@ -19,18 +19,26 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
+from rosterd.admin.charts import HEIGHT, Charts, span_of
 from rosterd.admin.cluster_picture import WIDTH, picture
-from rosterd.admin.traffic.charts import HEIGHT, Charts, span_of
-from rosterd.admin.traffic.traffic_history import SLOT_S, SLOTS
-from rosterd.api import change_lines
-from rosterd.api.balancer_lines import BALANCER_TITLES, balancer_cells
+from rosterd.admin.traffic import SLOT_S, SLOTS
+from rosterd.api import wording as change_lines
 from rosterd.api.certificates import certificates_line
 from rosterd.api.old_workers import old_workers_lines
-from rosterd.api.remedies import remedy_for
-from rosterd.api.service_lines import EVERYTHING, Search, ServiceLines, listed_services
-from rosterd.api.troubles import Trouble, troubles_of, unmatched
-from rosterd.api.verdicts import health_of, severity_of, sync_of
-from rosterd.api.wording import UNKNOWN, UNKNOWN_STATE, duration, reachability, states_in
+from rosterd.api.problems import Trouble, health_of, remedy_for, severity_of, sync_of, troubles_of, unmatched
+from rosterd.api.wording import (
+    BALANCER_TITLES,
+    EVERYTHING,
+    UNKNOWN,
+    UNKNOWN_STATE,
+    Search,
+    ServiceLines,
+    balancer_cells,
+    duration,
+    listed_services,
+    reachability,
+    states_in,
+)
 
 if TYPE_CHECKING:
     import jinja2

@@ -38,22 +38,18 @@ from aiohttp.typedefs import Middleware
 from rosterd.admin import page
 from rosterd.admin.answer_cache import AnswerCache
 from rosterd.admin.balancer_view import balancer_route
+from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.charts import charts
 from rosterd.admin.event_stream import EventSource
 from rosterd.admin.explain_routes import explain_routes
-from rosterd.admin.gauges import format_for
-from rosterd.admin.http.certificate import ListenerCertificate
-from rosterd.admin.http.conditional_get import JSON_HEADERS, REVALIDATE
-from rosterd.admin.http.connections import ConnectionLimits, serving_at
-from rosterd.admin.http.host_header import authority_of, is_allowed, refusal
-from rosterd.admin.http.pace import Pace
-from rosterd.admin.http.request_handler import HEADERS, visitor_of
-from rosterd.admin.http.sliced_response import Sender
-from rosterd.admin.insight import Insight
-from rosterd.admin.table_routes import table_route
-from rosterd.admin.traffic.charts import charts
-from rosterd.admin.uncached_answers import UncachedAnswers
-from rosterd.api.service_lines import EVERYTHING
+from rosterd.admin.http.connection import HEADERS, RateLimiter, visitor_of
+from rosterd.admin.http.listener import ConnectionLimits, ListenerCertificate, serving_at
+from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, authority_of, is_allowed, refusal
+from rosterd.admin.metrics import format_for
+from rosterd.admin.sources import DataSources
+from rosterd.admin.tables import table_route
 from rosterd.api.status import ready_answer
+from rosterd.api.wording import EVERYTHING
 from rosterd.escaping import escaped
 from rosterd.paths import UNIX_PREFIX
 from rosterd.settings import split_host_port
@@ -87,7 +83,9 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
         response.headers["Connection"] = "close"
 
 
-def application(insight: Insight, pace: Pace, hosts: Collection[str] | None, max_streams: int) -> web.Application:
+def application(
+    insight: DataSources, pace: RateLimiter, hosts: Collection[str] | None, max_streams: int
+) -> web.Application:
     """Return the application with all routes; `hosts` are the accepted host names, None accepts any."""
     source = EventSource(insight.history, Sender(pace), max_streams)
     answers, uncached = AnswerCache(insight), UncachedAnswers(time.monotonic)
@@ -115,7 +113,7 @@ def application(insight: Insight, pace: Pace, hosts: Collection[str] | None, max
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def _admission(pace: Pace, hosts: Collection[str] | None) -> Middleware:
+def _admission(pace: RateLimiter, hosts: Collection[str] | None) -> Middleware:
     """Return the middleware of every request: it waits for a turn, checks the host and tracks the visitor's state."""
 
     @web.middleware
@@ -145,7 +143,7 @@ def _check_host(request: web.Request, hosts: Collection[str]) -> None:
             raise web.HTTPMisdirectedRequest(text=refusal(host))
 
 
-def _small_routes(insight: Insight) -> list[web.RouteDef]:
+def _small_routes(insight: DataSources) -> list[web.RouteDef]:
     """Return the routes whose answers are cheap and made for each request."""
     description = OPENAPI.read_bytes()
 
@@ -172,7 +170,9 @@ def _small_routes(insight: Insight) -> list[web.RouteDef]:
     ]
 
 
-def _shared_routes(insight: Insight, answers: AnswerCache, own: UncachedAnswers, sender: Sender) -> list[web.RouteDef]:
+def _shared_routes(
+    insight: DataSources, answers: AnswerCache, own: UncachedAnswers, sender: Sender
+) -> list[web.RouteDef]:
     """Return the routes whose answers are shared by all visitors, apart from pages of the two tables."""
 
     def services() -> list[str]:
@@ -195,7 +195,7 @@ def _shared_routes(insight: Insight, answers: AnswerCache, own: UncachedAnswers,
     ]
 
 
-def _page_route(insight: Insight, answers: AnswerCache, own: UncachedAnswers, sender: Sender) -> web.RouteDef:
+def _page_route(insight: DataSources, answers: AnswerCache, own: UncachedAnswers, sender: Sender) -> web.RouteDef:
     """Return the route of the page: shared by all visitors, apart from searches."""
 
     async def status_page(request: web.Request) -> web.StreamResponse:
@@ -220,10 +220,10 @@ def _names(listen: str, hosts: Collection[str]) -> frozenset[str] | None:
 
 @asynccontextmanager
 async def serving(
-    listen: str, insight: Insight, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
+    listen: str, insight: DataSources, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
 ) -> AsyncIterator[None]:
     """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails."""
-    pace = Pace(time.monotonic)
+    pace = RateLimiter(time.monotonic)
     app = application(insight, pace, _names(listen, access.hosts), limits.max_streams)
     async with serving_at(listen, app, limits, access.socket_group, access.certificate):
         yield

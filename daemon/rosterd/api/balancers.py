@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 from rosterd.api import schema
 from rosterd.api.wording import duration
-from rosterd.members.balancers import ROLE, lost_balancers
+from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
-from rosterd.model.balancer import BalancerState
+from rosterd.model.member import BalancerState
 from rosterd.reconcile.report import Report
 
 LASTS_S = 5.0

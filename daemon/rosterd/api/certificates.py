@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rosterd.api.wording import Json, counted, duration
-from rosterd.certificates.certificate import CertificateFile
+from rosterd.certificates.changes import CertificateFile
 
 if TYPE_CHECKING:  # the command line shows the words, and loads little
     from rosterd.api import schema

@@ -14,11 +14,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from rosterd.api.stages import stages_of
+from rosterd.api.explain import stages_of
 from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, ServerKey, Status
-from rosterd.model.balancer import ServerUse
-from rosterd.model.text import Options
-from rosterd.proxy.runtime_api.check_status import FAILURES_BY_NAME, PASSED_NAMES
+from rosterd.model.member import ServerUse
+from rosterd.model.server import Options
+from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings

@@ -10,9 +10,9 @@ from rosterd.api.wording import Json, counted, duration
 if TYPE_CHECKING:  # the command line shows the lines, and loads little
     from collections.abc import Sequence
 
-    from rosterd.api.schema.haproxy import OldSession
-    from rosterd.api.schema.haproxy import OldWorker as Answer
-    from rosterd.proxy.runtime_api.old_sessions import OldWorker, Session
+    from rosterd.api.schema import OldSession
+    from rosterd.api.schema import OldWorker as Answer
+    from rosterd.proxy.runtime_api.master import OldWorker, Session
 
 MAX_SESSIONS = 10
 """Maximum number of sessions that the status lists of each old worker."""

@@ -1,23 +1,75 @@
-"""A report with its members and servers by their states, without a look at all of them for each answer. Pure."""
+"""Members and servers indexed by state, and the pages that a request selects from them."""
 
 from __future__ import annotations
 
+import re
+from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import count
-from typing import Final
+from typing import Any, Final, TypeAlias
 
-from rosterd.api.name_index import Labels, NameIndex, Names
 from rosterd.api.wording import state_of
-from rosterd.members.balancers import ROLE as BALANCER_ROLE
-from rosterd.members.matching import Matching
+from rosterd.members.table import ROLE as BALANCER_ROLE
+from rosterd.members.table import Matching
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
+from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings
+
+Labels: TypeAlias = frozenset[Hashable]
+
+Names: TypeAlias = Mapping[Hashable, Sequence[str]]
+"""The names that have a label, in order."""
+
+
+class NameIndex:
+    """The keys of some mappings by label.
+
+    `labels_of` gets the values that a key has in each of the mappings, None where it has none; without any, the key has
+    no label. `versions` are numbers that no index has used before.
+    """
+
+    def __init__(self, labels_of: Callable[..., Labels], versions: Iterator[int]) -> None:
+        """Start without names."""
+        self.names: Names = {}
+        self.version = next(versions)
+        """This number differs whenever a value in one of the mappings has changed."""
+        self._labels_of = labels_of
+        self._versions = versions
+        self._sources: tuple[Mapping[str, Any], ...] = ()
+
+    def follow(self, *sources: Mapping[str, Any]) -> Iterator[None]:
+        """Take the newest mappings, in steps: among thousands of names, the first time takes long.
+
+        The index changes after the last step alone. So it may be followed twice at a time, and either may be given up.
+        """
+        before, names, version = self._sources or tuple({} for _ in sources), dict(self.names), self.version
+        gone: dict[Hashable, set[str]] = {}
+        new: dict[Hashable, list[str]] = {}
+        has_changed = False
+        for name in frozenset[str]().union(*map(changed_keys, before, sources)):
+            old_values, values = ([each.get(name) for each in mappings] for mappings in (before, sources))
+            if old_values != values:
+                has_changed = True
+                old_labels, labels = self._labels_of(*old_values), self._labels_of(*values)
+                for label in old_labels - labels:
+                    gone.setdefault(label, set()).add(name)
+                for label in labels - old_labels:
+                    new.setdefault(label, []).append(name)
+            yield
+        for label in gone.keys() | new.keys():
+            leaving = gone.get(label, ())
+            staying = [name for name in names.get(label, ()) if name not in leaving]
+            names[label] = sorted(staying + new.get(label, []))
+            yield
+        self.names, self.version = names, next(self._versions) if has_changed else version
+        self._sources = sources
+
 
 ALL: Final = ""
 """The label of all members of a service, or in a state; and of all servers that are wanted."""
@@ -169,3 +221,94 @@ def _labels(
         shown, _ = state_of({"state": state.value, "out_by_agent": out, "up": is_up})
         found |= {ALL, state, shown, HEALTHY if shown == "up" and not is_held else UNHEALTHY}
     return frozenset(found)
+
+
+# Pages: which rows of a table a request selects, by the parameters `limit`, `after`, `service` and `state`.
+#
+# Rows are ordered by name, and a page begins after a name. So a row that stays is on exactly one page, whichever others
+# come and go between two requests.
+
+MAX_LIMIT: Final = 20_000
+"""Maximum value of the parameter `limit`."""
+
+MAX_SHOWN: Final = 100
+"""Maximum number of characters of a wrong value that the error repeats."""
+
+_LIMIT = re.compile(r"[0-9]{1,5}")
+
+
+class WrongParameter(ValueError):
+    """The value of a parameter is not valid; the text names the parameter."""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The rows of a service and in a state, and of these at most `limit` that follow the one named `after`."""
+
+    limit: int | None = None
+    after: str = ""
+    service: str = ""
+    state: str = ""
+
+
+EVERYTHING: Final = Selection()
+
+
+def selection_of(query: Mapping[str, str], states: Collection[str], services: Collection[str]) -> Selection:
+    """Return the selection of a request. Raises WrongParameter."""
+    limit = query.get("limit")
+    if limit is not None and not (_LIMIT.fullmatch(limit) and 1 <= int(limit) <= MAX_LIMIT):
+        raise WrongParameter(f"limit: should be a number from 1 to {MAX_LIMIT}, and is {limit[:MAX_SHOWN]!a}")
+    return Selection(
+        limit=None if limit is None else int(limit),
+        after=query.get("after", ""),
+        service=_one_of("service", query, services),
+        state=_one_of("state", query, states),
+    )
+
+
+def _one_of(name: str, query: Mapping[str, str], known: Collection[str]) -> str:
+    value = query.get(name, "")
+    if value and value not in known:
+        raise WrongParameter(f"{name}: should be one of {', '.join(known)}, and is {value[:MAX_SHOWN]!a}")
+    return value
+
+
+Position: TypeAlias = tuple[str, str]
+"""The name of a row's group, and the name of the row."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cut:
+    """One page: the names of its rows by group, the number of rows on all pages, and the last one if others follow."""
+
+    groups: Mapping[str, Sequence[str]]
+    total: int
+    last: Position | None
+
+
+def cut(groups: Mapping[str, Sequence[str]], limit: int | None, after: Position | None = None) -> Cut:
+    """Return at most `limit` rows that follow `after`; the names of each group are in order.
+
+    `after` may name a row that has gone meanwhile. Raises WrongParameter if its group does not exist.
+    """
+    total = sum(map(len, groups.values()))
+    room = total if limit is None else limit
+    if after is not None and after[0] not in groups:
+        raise WrongParameter("after: should be what `next` of another page says")
+    found: dict[str, Sequence[str]] = dict.fromkeys(groups, ())
+    last: Position | None = None
+    has_begun = after is None
+    for group, rows in groups.items():
+        if not has_begun and after is not None:
+            if group != after[0]:
+                continue
+            has_begun, rows = True, rows[bisect_right(rows, after[1]) :]  # noqa: PLW2901  what is left
+        if rows and not room:
+            return Cut(found, total, last)
+        found[group] = rows[:room]
+        room -= len(found[group])
+        last = (group, found[group][-1]) if found[group] else last
+        if len(found[group]) < len(rows):
+            return Cut(found, total, last)
+    return Cut(found, total, None)

@@ -1,9 +1,14 @@
-"""The answers of `/v1/status` and `/readyz`, made from a report."""
+"""`/v1/status` and `/readyz`, made from a report."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Literal, NamedTuple, TypeAlias, cast
 
+from rosterd import compat
 from rosterd.api import schema
 from rosterd.api.certificates import certificates_answer
 from rosterd.api.exclusions import (
@@ -16,15 +21,394 @@ from rosterd.api.exclusions import (
     unmatched_answer,
 )
 from rosterd.api.old_workers import old_workers_answer
-from rosterd.api.overview import ALL, Overview
-from rosterd.api.plan import plan_answer, refused_answer
-from rosterd.api.schema.haproxy import Proxy
-from rosterd.api.selection import EVERYTHING, Cut, Selection, cut
-from rosterd.api.services import services_answer
+from rosterd.api.overview import ALL, EVERYTHING, Cut, Overview, Selection, cut
+from rosterd.api.schema import Ejected, Proxy, Zone
+from rosterd.api.wording import UNKNOWN_STATE
+from rosterd.certificates.changes import CopyChange
+from rosterd.model import (
+    Action,
+    AdminState,
+    Backend,
+    LineChange,
+    Nothing,
+    Plan,
+    Reason,
+    Reload,
+    RunningServer,
+    Runtime,
+    Server,
+    ServerKey,
+    Wait,
+)
 from rosterd.model.fingerprint import Generation
-from rosterd.proxy.runtime_api.old_sessions import OldWorker
-from rosterd.proxy.runtime_api.stats import Reading
+from rosterd.model.running import WAIT_SERVER
+from rosterd.policy import Held, end_of
+from rosterd.proxy.runtime_api.actions import lines_of
+from rosterd.proxy.runtime_api.master import OldWorker
+from rosterd.proxy.runtime_api.stats import Figures, Reading
+from rosterd.reconcile.health import Health
+from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
+from rosterd.settings import ServiceSettings
+from rosterd.weights.effective import Reason as WeightReason
+from rosterd.weights.effective import Weights
+
+# The servers of a status, each as a row that is made again only after a change.
+#
+# Among ten thousand servers, few change between two answers. The fields that stay are kept, as a value and as JSON;
+# those
+# that change by themselves, which `api/schema` marks as volatile, are read for each answer.
+
+STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
+"""The states of servers."""
+
+CHANGING = ("sessions", "queue", "rate_per_s", "errors", "check", "kept_for_s", "health_age_s")
+"""The volatile fields of a server, in the order of `Changing`."""
+
+Changing: TypeAlias = tuple[int | None, int | None, int | None, int | None, str | None, float | None, int | None]
+
+
+class Fixed(NamedTuple):
+    """What stays of a row: its fields, and the same as JSON without the last brace."""
+
+    fields: Mapping[str, Any]
+    text: str
+
+
+class ServerRow(NamedTuple):
+    """One server."""
+
+    fixed: Fixed
+    changing: Changing
+
+    def value(self) -> schema.Server:
+        """Return all fields."""
+        return cast("schema.Server", {**self.fixed.fields, **dict(zip(CHANGING, self.changing, strict=True))})
+
+    def json(self) -> str:
+        """Return the same as JSON."""
+        return f"{self.fixed.text}, {_json_of(self.changing)}"
+
+
+_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str, WeightReason | None]
+"""What the fixed part of a row was made from."""
+
+_NO_FIGURES = (None,) * 5
+"""In place of the first five fields of `Figures`, which begin `CHANGING` in the same order."""
+
+Kept: TypeAlias = MutableMapping[ServerKey, tuple[_Sources, Fixed]]
+"""The fixed parts from earlier answers."""
+
+
+def server_rows(
+    report: Report, reading: Reading, backend: Backend, names: Iterable[str], kept: Kept
+) -> Iterator[ServerRow]:
+    """Yield the rows of some servers of a service; `kept` has those of earlier answers, and gets the new ones."""
+    service, servers, now = backend.service, backend.by_name, report.now
+    holds, weights = report.decided.holds.get(service, {}), report.weights.get(service)
+    running = report.running.backends.get(service, {}) if report.running else {}
+    figures = reading.traffic.servers if reading.traffic else {}
+    for name in names:
+        key = service, name
+        server, seen, hold, traffic = servers[name], running.get(name), holds.get(name), figures.get(key)
+        kept_for_s = _kept_for_s(report, hold, seen) if hold else None
+        health_age_s = _health_age_s(report.health.get(key), now, traffic) if seen else None
+        changing = (*(traffic[:5] if traffic else _NO_FIGURES), kept_for_s, health_age_s)
+        reason = report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else ""
+        effective = weights.of(name) if weights else None
+        sources, before = (server, seen, hold, reason, effective.reason if effective else None), kept.get(key)
+        if before is None or before[0] != sources:
+            fields = {name: value for name, value in _server(sources, changing).items() if name not in CHANGING}
+            before = kept[key] = sources, Fixed(fields, _json(fields).removesuffix("}"))
+        yield ServerRow(before[1], changing)
+
+
+def _server(sources: _Sources, changing: Changing) -> schema.Server:
+    server, seen, hold, down_reason, weight_reason = sources
+    is_up = None if seen is None or seen.is_untried else seen.up
+    sessions, queue, rate, errors, check, kept_for_s, health_age_s = changing
+    return {
+        "name": server.name,
+        "id": server.id,
+        "address": str(server.address),
+        "port": server.port,
+        "weight": server.weight,
+        "running_weight": seen.weight if seen else None,
+        "weight_reason": weight_reason.value if weight_reason else "",
+        "state": server.state.value,
+        "up": is_up,
+        "kept": hold.why if hold else "",
+        "kept_for_s": kept_for_s,
+        "manual_state": _out(server.state) if server.is_by_hand else None,
+        "out_by_agent": _out(seen.out_by_agent) if seen else None,
+        "out_by_tracked": _out(seen.out_by_tracked) if seen else None,
+        "sessions": sessions,
+        "queue": queue,
+        "rate_per_s": rate,
+        "errors": errors,
+        "check": check,
+        "down_reason": down_reason,
+        "health_age_s": health_age_s,
+    }
+
+
+def _out(state: AdminState) -> Literal["drain", "maint"] | None:
+    match state:
+        case AdminState.DRAIN:
+            return "drain"
+        case AdminState.MAINT:
+            return "maint"
+        case _:
+            return None
+
+
+def _kept_for_s(report: Report, hold: Held, seen: RunningServer | None) -> float | None:
+    """Return how long a server is still kept; None if no time ends that."""
+    if report.decided.guard:
+        return None
+    end = end_of(hold, report.limits, answers=seen is None or seen.up)
+    return None if end is None else max(0.0, round(end - report.now, 3))
+
+
+def _health_age_s(health: Health | None, now: float, traffic: Figures | None) -> int | None:
+    """Return for how long a server has been up or down.
+
+    The present worker knows it since its own start, and the daemon since it first saw the server.
+    """
+    if health is None:
+        return None if traffic is None else traffic.health_age_s
+    age = int(now - health.since)
+    return age if traffic is None else max(age, traffic.health_age_s)
+
+
+@lru_cache(maxsize=8192)
+def _json_of(changing: Changing) -> str:
+    """Return the fields as JSON without the first brace; servers without traffic have the same ones."""
+    return _json(dict(zip(CHANGING, changing, strict=True))).removeprefix("{")
+
+
+def _json(fields: Mapping[str, Any]) -> str:
+    return json.dumps(compat.with_old_fields("Server", fields))
+
+
+def forget(kept: Kept, backends: Sequence[Backend]) -> None:
+    """Forget the rows of servers that are gone, once they are as many as the others."""
+    if len(kept) > 2 * sum(len(backend.servers) for backend in backends):
+        for key in kept.keys() - {(backend.service, server.name) for backend in backends for server in backend.servers}:
+            del kept[key]
+
+
+def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:
+    """Return each service with an empty list of servers."""
+    serving, known = overview.serving, _Known.of(overview.report)
+    return [
+        _service(overview.report, reading, each.service, serving.get(each.service), _states(overview, each), known)
+        for each in overview.backends
+    ]
+
+
+def _states(overview: Overview, backend: Backend) -> schema.ServerStates:
+    def number(state: str) -> int:
+        return len(overview.servers_in(backend.service, state))
+
+    return {
+        "up": number("up"),
+        "down": number("down"),
+        "unknown": number("unknown"),
+        "drain": number("drain"),
+        "maint": number("maint"),
+    }
+
+
+@dataclass(frozen=True, slots=True)
+class _Known:
+    """Settings and servers by the name of their service; `default` is the first HTTP service."""
+
+    settings: Mapping[str, ServiceSettings]
+    default: ServiceSettings | None
+    leaving: Mapping[str, Sequence[tuple[str, float]]]
+    template_servers: Mapping[str, Sequence[str]]
+
+    @classmethod
+    def of(cls, report: Report) -> _Known:
+        leaving: dict[str, list[tuple[str, float]]] = {}
+        for (service, name), since in sorted(report.departed.items()):
+            leaving.setdefault(service, []).append((name, since))
+        own: dict[str, list[str]] = {}
+        for service, name in sorted(report.template_servers):
+            if name != WAIT_SERVER:
+                own.setdefault(service, []).append(name)
+        default = next((each for each in report.services if each.mode == "http"), None)
+        return cls({each.name: each for each in report.services}, default, leaving, own)
+
+
+def _service(
+    report: Report,
+    reading: Reading,
+    service: str,
+    serving: int | None,
+    states: schema.ServerStates,
+    known: _Known,
+) -> schema.Service:
+    settings = known.settings.get(service)
+    weights = report.weights.get(service)
+    factor = report.check_interval_factors.get(service, 1)
+    return {
+        "name": service,
+        "routing": _routing(report, settings, is_default=settings is known.default) if settings else None,
+        "serving": serving,
+        "min_servers": min_serving(settings) if settings else 1,
+        "check_interval_s": settings.check.interval_s * factor if settings else None,
+        "check_interval_factor": factor,
+        "states": states,
+        "zone": _zone(weights),
+        "ejected": _ejected(report, weights) if weights else [],
+        "checks_ignored": len(weights.panic_mode.ignored) if weights else 0,
+        "waiting": _waiting(reading, service, serving),
+        "servers": [],
+        "leaving": _leaving(report, reading, service, known.leaving.get(service, ())),
+        "template_servers": _template_servers(report, reading, service, known.template_servers.get(service, ())),
+        **_traffic(reading.of_service(service)),
+    }
+
+
+def _waiting(reading: Reading, service: str, serving: int | None) -> int:
+    """Return the requests behind the backup server; once a server is back, these are being served."""
+    figures = reading.of_server(service, WAIT_SERVER)
+    return figures.sessions if figures and not serving else 0
+
+
+def _zone(weights: Weights | None) -> Zone | None:
+    if weights is None or (zone := weights.zone) is None:
+        return None
+    ratios = round(zone.serving_ratio, 3), round(zone.spilled_ratio, 3)
+    priorities = [list(zones) for zones in zone.priorities]
+    return {"name": zone.name, "serving_ratio": ratios[0], "spilled_ratio": ratios[1], "priorities": priorities}
+
+
+def _ejected(report: Report, weights: Weights) -> list[Ejected]:
+    return [
+        {"server": name, "error_ratio": round(each.error_ratio, 3), "for_s": max(0.0, -report.age_s(each.until))}
+        for name, each in sorted(weights.ejected.items())
+    ]
+
+
+def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> schema.Routing:
+    return {
+        "bind": service.bind or report.http_bind,
+        "hosts": list(service.hosts),
+        "is_default": is_default,
+        "match": dict(service.match),
+        "port": service.port,
+        "balance": service.balance,
+    }
+
+
+def _traffic(figures: Figures | None) -> schema.Traffic:
+    return {
+        "sessions": figures.sessions if figures else None,
+        "queue": figures.queue if figures else None,
+        "rate_per_s": figures.rate if figures else None,
+        "errors": figures.errors if figures else None,
+    }
+
+
+def _leaving(
+    report: Report, reading: Reading, service: str, departed: Sequence[tuple[str, float]]
+) -> list[schema.Leaving]:
+    """Return the servers that are being removed and that HAProxy still has."""
+    running = report.running.backends.get(service, {}) if report.running else {}
+    return [
+        {"name": name, "leaving_for_s": report.age_s(since), "sessions": _unfinished(report, reading, service, name)}
+        for name, since in departed
+        if name in running
+    ]
+
+
+def _template_servers(
+    report: Report, reading: Reading, service: str, names: Sequence[str]
+) -> list[schema.TemplateServer]:
+    """Return the template's own servers that HAProxy runs."""
+    running = report.running.backends.get(service, {}) if report.running else {}
+    return [_template_server(running[name], reading.of_server(service, name)) for name in names if name in running]
+
+
+def _template_server(server: RunningServer, figures: Figures | None) -> schema.TemplateServer:
+    return {
+        "name": server.name,
+        "address": None if server.address is None else str(server.address),
+        "port": server.port,
+        "weight": server.weight,
+        "state": server.state.value,
+        "up": server.up,
+        **_traffic(figures),
+        "check": figures.check if figures else None,
+    }
+
+
+def _unfinished(report: Report, reading: Reading, service: str, name: str) -> int | None:
+    """Return the number of a server's unfinished requests, from the traffic figures or else from the controller."""
+    if (figures := reading.of_server(service, name)) is not None:
+        return figures.sessions + figures.queue
+    return report.running.sessions.get((service, name)) if report.running else None
+
+
+MAX_LINES = 100
+"""Maximum number of changed lines that an answer lists."""
+
+_ACTIONS: Mapping[type[Plan | None], Literal["nothing", "runtime", "reload", "unknown"]] = {
+    Nothing: "nothing",
+    Runtime: "runtime",
+    Reload: "reload",
+    type(None): "unknown",
+}
+
+
+def plan_answer(planned: Planned) -> schema.Plan:
+    """Return the plan as JSON; its action is `unknown` while HAProxy has not been seen."""
+    plan = planned.plan
+    actions, waits = (plan.actions, plan.waits) if isinstance(plan, Runtime | Reload) else ((), ())
+    return {
+        "action": _ACTIONS[type(plan)],
+        "reasons": [_reason(each) for each in plan.reasons] if isinstance(plan, Reload) else [],
+        "commands": _commands(actions),
+        "waits": _waits(waits),
+        "lines": [_line(line) for line in planned.lines[:MAX_LINES]],
+        "lines_total": len(planned.lines),
+        "left": [_reason(reason) for reason in planned.left],
+    }
+
+
+def dry_run_answer(
+    planned: Planned, refused: str, diff: Iterable[str], certificates: Mapping[str, CopyChange]
+) -> schema.DryRun:
+    """Return the plan of a dry run as JSON; `refused` is the error with which `haproxy -c` rejects the new text."""
+    answer = plan_answer(planned)
+    if certificates and answer["action"] == "nothing":
+        answer["action"] = "runtime"
+    changes = [f"{change.value} {file}" for file, change in certificates.items()]
+    return {**answer, "refused": refused, "diff": list(diff), "certificates": changes}
+
+
+def refused_answer(refused: Mapping[Action, str]) -> list[schema.Refused]:
+    """Return the commands that the running worker rejected, each with its error."""
+    return [{"commands": list(lines_of(action)), "error": error} for action, error in refused.items()]
+
+
+def _reason(reason: Reason) -> schema.Reason:
+    return {"kind": reason.kind.value, "detail": reason.detail}
+
+
+def _line(line: LineChange) -> schema.Line:
+    return {"change": "added" if line.is_added else "removed", "section": line.section, "line": line.line}
+
+
+def _commands(actions: Iterable[Action]) -> list[str]:
+    return [line for action in actions for line in lines_of(action)]
+
+
+def _waits(waits: Iterable[Wait]) -> list[schema.Wait]:
+    return [{"service": wait.service, "server": wait.name, "for": wait.what} for wait in waits]
 
 
 def ready_answer(report: Report, service: str | None = None) -> schema.Ready:

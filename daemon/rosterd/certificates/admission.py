@@ -16,15 +16,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 
-from rosterd.certificates.certificate import PLACEHOLDER_NAME, BadCertificate, FileResult
-from rosterd.certificates.changes import Copies, Wanted, wanted
+from rosterd.certificates.changes import PLACEHOLDER_NAME, BadCertificate, Copies, FileResult, Wanted, wanted
 from rosterd.certificates.folder import certificate_in, read_sources, sources_in, unreadable
 from rosterd.errors import SettingsError
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.settings import ProxySettings, Settings, TlsSettings
-from rosterd.system.core_dumps import forbid_core_dumps
 from rosterd.system.file_reader import FileReader, FilesHang
-from rosterd.system.regular_file import read_regular
+from rosterd.system.files import read_regular
+from rosterd.system.process import forbid_core_dumps
 
 _READ_WITHIN_S = 60.0
 """Maximum time to read all certificates: thousands of them take some seconds."""

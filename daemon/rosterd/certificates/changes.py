@@ -1,17 +1,4 @@
-"""What HAProxy should serve with, and what has to be done for that. Pure.
-
-Rules:
-
-- A file that cannot be used changes nothing: the certificate that HAProxy has for it stays.
-- A new certificate has to be valid now. One that expires while it is in use stays until a valid one has any
-  of its hosts. HAProxy ignores dates: it prefers an exact name to a wildcard, ECDSA to RSA, and what it loaded first.
-- HAProxy shows the first one that it has loaded of several with the same name. So it gets none that another file has
-  replaced: one with all of its names, the same type of key and a later beginning.
-- Clients that request an unknown name, or none, get a copy of one of the certificates. It has a place of its own, since
-  HAProxy cannot remove its default certificate while it runs.
-- HAProxy 2.6 can crash when it is sent a large certificate, or asked to show one. So such a certificate changes by a
-  reload, and has a second copy, its marker: the name of the marker in HAProxy's list says which one is loaded.
-"""
+"""Certificates as values, those that HAProxy should serve, and the changes that lead there. Pure."""
 
 from __future__ import annotations
 
@@ -20,9 +7,85 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
 from hashlib import blake2b
+from typing import TypeAlias
 
-from rosterd.certificates.certificate import Certificate, CertificateFile, FileResult, KeyMissing
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
+
+PLACEHOLDER_NAME = "no certificate yet"
+"""The only name of the self-signed certificate with which HAProxy starts before there is a real one."""
+
+
+class BadCertificate(Exception):
+    """The reason why HAProxy cannot serve with a file. It never quotes the file, which has a key in it."""
+
+
+class KeyMissing(BadCertificate):
+    """A certificate without a key. `is_optional` if the file may be there for another purpose, as a CA's file is."""
+
+    def __init__(self, *, is_optional: bool) -> None:
+        super().__init__("it has no private key: put the key into the same file, or beside it as NAME.key")
+        self.is_optional = is_optional
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    """A certificate, its chain and its key, which fit together. Times are seconds since 1970.
+
+    `fingerprint` is the one that HAProxy shows, `chain_length` the number of certificates between this one and its
+    authority. HAProxy can have several certificates with the same names if `key_type` differs: clients choose.
+    """
+
+    names: tuple[str, ...]
+    valid_from: float
+    expires_at: float
+    fingerprint: str
+    chain_length: int
+    pem: bytes = field(repr=False)
+    key_type: str = ""
+    serial: int = 0
+
+    @property
+    def is_large(self) -> bool:
+        """True if it may not fit into HAProxy's buffer of 16 kB, as a command or as a response."""
+        return len(self.pem) > 15_000 or sum(len(f"DNS:{name}, ") for name in self.names) > 12_000
+
+    def is_valid_at(self, now: float) -> bool:
+        """Judge the dates alone."""
+        return self.valid_from <= now < self.expires_at
+
+
+FileResult: TypeAlias = Certificate | BadCertificate
+"""What a file is: a certificate, or the reason why it is none."""
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateFile:
+    """A file in the folder of certificates, and the certificate that HAProxy has for it.
+
+    Without such a certificate, there are no names and no time. `error` says why the file itself is not in use, and is
+    empty if it is.
+    """
+
+    file: str
+    names: tuple[str, ...] = ()
+    expires_at: float | None = None
+    error: str = ""
+
+
+# What HAProxy should serve with, and what has to be done for that.
+#
+# Rules:
+#
+# - A file that cannot be used changes nothing: the certificate that HAProxy has for it stays.
+# - A new certificate has to be valid now. One that expires while it is in use stays until a valid one has any
+#   of its hosts. HAProxy ignores dates: it prefers an exact name to a wildcard, ECDSA to RSA, and what it loaded first.
+# - HAProxy shows the first one that it has loaded of several with the same name. So it gets none that another file has
+#   replaced: one with all of its names, the same type of key and a later beginning.
+# - Clients that request an unknown name, or none, get a copy of one of the certificates. It has a place of its own,
+# since
+#   HAProxy cannot remove its default certificate while it runs.
+# - HAProxy 2.6 can crash when it is sent a large certificate, or asked to show one. So such a certificate changes by a
+#   reload, and has a second copy, its marker: the name of the marker in HAProxy's list says which one is loaded.
 
 Copies = Mapping[str, Certificate]
 """HAProxy's copies of the certificates, by their paths below its directory."""

@@ -1,51 +1,209 @@
-"""Keeps HAProxy's certificates in step with the files: a renewed, new or removed one needs no reload.
-
-Rules:
-
-- The copies on disk change first, HAProxy second: whatever happens between, HAProxy's next start has the right ones.
-- What HAProxy runs with is read, not remembered: a reload may have read older copies, so it is compared again.
-- A certificate that HAProxy refuses to change while it runs is one reload. One that it cannot use at all is a file with
-  a mistake. Neither holds up the other certificates.
-- The status shows a certificate once HAProxy has it, not once its copy is written.
-"""
+"""Keeps HAProxy's certificates in step with the files, without a reload."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
+import ssl
 from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from pathlib import Path
 
 import structlog
 
-from rosterd.certificates.certificate import BadCertificate, Certificate, CertificateFile, FileResult
 from rosterd.certificates.changes import (
+    MARKER,
+    BadCertificate,
+    Certificate,
+    CertificateFile,
     Copies,
     CopyChange,
+    FileResult,
+    Loaded,
     Wanted,
     changes_of_copies,
     changes_of_haproxy,
     file_of,
     hidden_changes,
+    loaded_by_markers,
+    marker_of,
     path_of,
     wanted,
 )
-from rosterd.certificates.copies import read_copies, write_copies
-from rosterd.certificates.folder import NOTHING_FOUND, unreadable
-from rosterd.certificates.runtime import CertificateRefused, change_certificate, loaded_certificates, require_small
-from rosterd.certificates.watched_folder import WatchedFolder
-from rosterd.config.settling import FileChange
-from rosterd.config.watcher import Watcher
+from rosterd.certificates.folder import NOTHING_FOUND, WatchedFolder, certificate_in, stand_in, unreadable
+from rosterd.config.edits import Watcher
+from rosterd.config.files import FileChange
 from rosterd.errors import ProxyError
-from rosterd.paths import DEFAULT_CERTIFICATE
+from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import Settings, TlsSettings
-from rosterd.system.core_dumps import forbid_core_dumps
+from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FilesHang
-from rosterd.system.ticks import next_time
+from rosterd.system.files import Rights, put_in_place, read_regular, write_beside
+from rosterd.system.process import forbid_core_dumps
 
 log = structlog.get_logger(__name__)
+
+# HAProxy's copies of the certificates: what it reads when it starts, and at each reload.
+#
+# An adapter. With copies, a file that was damaged or half written keeps no HAProxy from starting, and HAProxy needs no
+# right to read the folder of the operator.
+
+_DIRECTORY_MODE = 0o750
+_FILE_RIGHTS = Rights(0o640)
+"""The group is rosterd's, and HAProxy's: it reads the configuration by it too."""
+
+
+def read_copies(directory: Path) -> Copies:
+    """Return the copies that HAProxy reads when it starts, without damaged ones. Raises OSError."""
+    found: dict[str, Certificate] = {}
+    paths = [directory / DEFAULT_CERTIFICATE]
+    if (directory / CERTIFICATES).is_dir():
+        paths += sorted(each for each in (directory / CERTIFICATES).iterdir() if not _path(each).startswith(MARKER))
+    for path in paths:
+        try:
+            found[str(path.relative_to(directory))] = certificate_in(read_regular(path))
+        except (FileNotFoundError, BadCertificate):
+            continue
+    return found
+
+
+def write_copies(directory: Path, wanted: Copies, changes: Mapping[str, CopyChange]) -> Copies:
+    """Change the copies on disk and return them, with a certificate that no client trusts if there is no other.
+
+    A file that is no copy is removed: HAProxy reads all files, and would not start with a damaged one. Raises OSError.
+    """
+    for folder in directory, directory / CERTIFICATES:
+        folder.mkdir(_DIRECTORY_MODE, exist_ok=True)
+    if DEFAULT_CERTIFICATE not in wanted:
+        wanted = {**wanted, DEFAULT_CERTIFICATE: stand_in()}
+        changes = {**changes, DEFAULT_CERTIFICATE: CopyChange.ADD}
+    markers = {marker_of(path, each): each for path, each in wanted.items() if each.is_large}
+    for file in (directory / CERTIFICATES).iterdir():
+        if _path(file) not in wanted and _path(file) not in markers:
+            file.unlink()
+    new = {path: wanted[path] for path, change in changes.items() if change is not CopyChange.REMOVE}
+    new |= {path: each for path, each in markers.items() if not _has_content(directory / path, each.pem)}
+    for path, certificate in new.items():
+        # Written beside the folder, of which HAProxy reads every file; always by one name, so that the next copy
+        # replaces the key that a crash has left there.
+        complete = write_beside(directory / "copy", certificate.pem, _FILE_RIGHTS)
+        put_in_place(complete, directory / path)
+    return wanted
+
+
+def _path(copy: Path) -> str:
+    return f"{CERTIFICATES}/{copy.name}"
+
+
+def _has_content(path: Path, content: bytes) -> bool:
+    return path.exists() and read_regular(path) == content
+
+
+# The certificates that HAProxy runs with: read and changed over its runtime socket.
+#
+# Rules:
+#
+# - HAProxy takes a file in two steps, `set` and `commit`. It has one such transaction at a time, so a failed one is
+#   aborted at once.
+# - A text that is sent is never part of an error. HAProxy's answers do not quote it either, since it has no empty line.
+#
+# Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.4; replies recorded from 2.6.12 and 3.4.7.
+
+_FINGERPRINT = re.compile(r"^SHA1 FingerPrint: ([0-9A-F]{40})$", re.MULTILINE)
+_SERIAL = re.compile(r"^Serial: ([0-9A-F]+)$", re.MULTILINE)
+_EXPIRY = re.compile(r"^notAfter: (\w{3} +\d+ \d\d:\d\d:\d\d \d{4} GMT)$", re.MULTILINE)
+_CHAIN, _LAST_LINE = "Chain Subject:", "OCSP Response Key:"
+_INVALID = re.compile(r"unable to load|inconsistencies between")
+_TOO_LONG = "it does not answer: the certificate with its chain is longer than a command may be (tune.bufsize)"
+
+
+class CertificateRefused(Exception):
+    """HAProxy has not changed a certificate. `is_invalid` says that the certificate itself is the reason."""
+
+    def __init__(self, reply: str) -> None:
+        """Take HAProxy's answer."""
+        super().__init__(" ".join(reply.split()) or _TOO_LONG)
+        self.is_invalid = bool(_INVALID.search(reply))
+
+
+async def loaded_certificates(socket: HAProxySocket, directory: Path) -> Mapping[str, Loaded]:
+    """Return what HAProxy has loaded from this directory, by paths below it. Raises `ProxyError`."""
+    prefix = f"{directory}/"
+    lines = (await socket.ask("show ssl cert")).splitlines()
+    paths = [line.removeprefix(prefix) for line in lines if line.startswith(prefix)]
+    large = loaded_by_markers(paths)
+    small = [path for path in paths if path not in large and not path.startswith(MARKER)]
+    answers = await socket.ask_batch([f"show ssl cert {prefix}{path}" for path in small]) if small else ()
+    return large | {path: _loaded(answer) for path, answer in zip(small, answers, strict=True)}
+
+
+def require_small(old: Loaded | None, new: Certificate | None) -> None:
+    """Raise `CertificateRefused` if this change needs a reload, and must not be sent to HAProxy."""
+    if (old is not None and old.has_marker) or (new is not None and new.is_large):
+        raise CertificateRefused("it is too large for the runtime API")
+
+
+async def change_certificate(
+    socket: HAProxySocket, directory: Path, path: str, change: CopyChange, certificate: Certificate | None
+) -> None:
+    """Have HAProxy add, replace or remove a certificate. Connections that are open keep the old one.
+
+    Raises `CertificateRefused`, after which HAProxy has what it had before, or `ProxyError`.
+    """
+    file, folder = directory / path, directory / CERTIFICATES
+    if change is CopyChange.REMOVE:
+        await _ask(socket, f"del ssl crt-list {folder} {file}", "deleted in crtlist")
+        await _ask(socket, f"del ssl cert {file}", "deleted!")
+        return
+    assert certificate is not None  # noqa: S101  only a removal has none
+    if change is CopyChange.REPLACE:
+        await _load(socket, file, certificate)
+        return
+    await _ask(socket, f"new ssl cert {file}", "New empty certificate store")
+    try:
+        await _load(socket, file, certificate)
+        await _ask(socket, f"add ssl crt-list {folder} {file}", "Success!")
+    except CertificateRefused:
+        await socket.ask(f"del ssl cert {file}")
+        raise
+
+
+async def _load(socket: HAProxySocket, file: Path, certificate: Certificate) -> None:
+    try:
+        await _ask(socket, f"set ssl cert {file} <<\n{certificate.pem.decode('ascii')}", f"for certificate {file}!")
+        await _ask(socket, f"commit ssl cert {file}", "Success!")
+    except CertificateRefused:
+        await socket.ask(f"abort ssl cert {file}")
+        raise
+
+
+async def _ask(socket: HAProxySocket, command: str, success: str) -> None:
+    reply = await socket.ask(command)
+    if success not in reply:
+        raise CertificateRefused(reply)
+
+
+def _loaded(answer: str) -> Loaded:
+    serial, expiry, fingerprint = (each.search(answer) for each in (_SERIAL, _EXPIRY, _FINGERPRINT))
+    return Loaded(
+        serial=int(serial[1], 16) if serial else None,
+        details=(fingerprint[1], answer.count(_CHAIN)) if fingerprint and _LAST_LINE in answer else None,
+        expires_at=ssl.cert_time_to_seconds(expiry[1]) if expiry else None,
+    )
+
+
+# Keeps HAProxy's certificates in step with the files: a renewed, new or removed one needs no reload.
+#
+# Rules:
+#
+# - The copies on disk change first, HAProxy second: whatever happens between, HAProxy's next start has the right ones.
+# - What HAProxy runs with is read, not remembered: a reload may have read older copies, so it is compared again.
+# - A certificate that HAProxy refuses to change while it runs is one reload. One that it cannot use at all is a file
+# with
+#   a mistake. Neither holds up the other certificates.
+# - The status shows a certificate once HAProxy has it, not once its copy is written.
 
 LOOK_EVERY_S = 10.0
 """The interval at which the files are examined without an event."""

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import NameOID
 
-from rosterd.certificates.certificate import PLACEHOLDER_NAME, BadCertificate, Certificate, KeyMissing
+from rosterd.certificates.changes import PLACEHOLDER_NAME, BadCertificate, Certificate, KeyMissing
 from rosterd.escaping import escaped
 
 MAX_CERTIFICATES = 100

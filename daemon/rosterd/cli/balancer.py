@@ -22,7 +22,8 @@ from typing import Final
 import psutil
 import typer
 
-from rosterd.cli import file_check, shared_address, wheel_install
+from rosterd.cli import dry_run as file_check
+from rosterd.cli import shared_address, wheel_install
 from rosterd.cli.balancer_setup import (
     DROP_IN,
     NODE_COMMAND,
@@ -38,8 +39,8 @@ from rosterd.config.render_child import RenderChild
 from rosterd.errors import SetupRefused
 from rosterd.paths import SETTINGS_FILE
 from rosterd.settings import ServiceSettings, Settings, load
-from rosterd.system.interfaces import read_addresses
-from rosterd.system.regular_file import read_text
+from rosterd.system.files import read_text
+from rosterd.system.network import read_addresses
 
 ROOT: Final = Path("/")
 DEFAULTS: Final = Path("/etc/default/haproxy")

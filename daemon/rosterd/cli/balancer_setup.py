@@ -22,7 +22,7 @@ from typing import Final
 
 from rosterd.cli.shared_address import CONFIGURATION
 from rosterd.errors import SetupRefused
-from rosterd.system.whole_file import Rights, replace_file, rights_of
+from rosterd.system.files import Rights, replace_file, rights_of
 
 PACKAGED: Final = "usr/share/rosterd/haproxy.service.conf"
 DROP_IN: Final = "etc/systemd/system/haproxy.service.d/rosterd.conf"

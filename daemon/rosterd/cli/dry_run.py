@@ -1,19 +1,15 @@
-"""The commands that render settings and template as they are on disk with the present members: `render` and `plan`.
-
-The commands read the files and query the daemon and HAProxy as any other client; the daemon runs none of this. Each
-returns its exit code. `child` is the process that renders, which the caller closes.
-
-Each command is one call of `asyncio.run`, which returns only a number: Python formats the result of that call, in order
-to drop the text, and for ten thousand servers that takes a third of a second.
-"""
+"""`rosterd check`, `render` and `plan`: settings and template as they are on disk."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from difflib import unified_diff
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,31 +17,39 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from rosterd.admin.client import asked
-from rosterd.api.member_records import MAX_FILE_BYTES, records_in, records_of
-from rosterd.api.plan import dry_run_answer
+from rosterd.admin.http.listener import certificate_of
+from rosterd.api.certificates import SOON_S, day_of
+from rosterd.api.members import MAX_FILE_BYTES, records_in, records_of
+from rosterd.api.problems import OPEN_GOSSIP
+from rosterd.api.status import dry_run_answer
 from rosterd.certificates.admission import Admission
-from rosterd.cli.certificate_check import certificate_changes
-from rosterd.cli.dry_run_shares import with_shares
-from rosterd.cli.rendering import blueprint_of
-from rosterd.config.blueprint import Blueprint, is_of_blueprint
-from rosterd.config.files import load_within
+from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers, file_of
+from rosterd.certificates.folder import NOTHING_FOUND
+from rosterd.certificates.keeper import loaded_certificates, read_copies
+from rosterd.config.files import Sources, load_within, template_within
+from rosterd.config.last_good import check_state_dir
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.revision import ConfigRevision, is_of_blueprint
+from rosterd.config.template_rules import ignored_settings
+from rosterd.config.template_types import Loops
+from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
     MembersFileError,
     ProxyBinaryError,
     RosterdError,
+    SerfError,
     SettingsError,
 )
-from rosterd.members.balancers import ROLE
-from rosterd.members.table import EMPTY, Table, advance, inherit
+from rosterd.members.table import EMPTY, ROLE, Table, advance, inherit
 from rosterd.model import (
     Address,
     AdminState,
     Backend,
     Desired,
+    Entry,
     Member,
     MemberRecord,
     Quarantined,
@@ -53,29 +57,144 @@ from rosterd.model import (
     ReasonKind,
     Reload,
     Running,
+    RunningServer,
     Runtime,
     Server,
     ServerKey,
     Status,
 )
-from rosterd.policy import Decision, Lines, View, answers_in, decide, inherited_lines
-from rosterd.policy.check_pace import paced
-from rosterd.policy.ports import Ports, moved_servers
+from rosterd.paths import DEFAULT_CERTIFICATE
+from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
+from rosterd.policy.candidates import Ports, ambiguous_ports, moved_servers
+from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.proxy.runtime_api.actions import lines_of
-from rosterd.proxy.runtime_api.answer_text import read_address
-from rosterd.proxy.runtime_api.replies import OBSERVE_WITH_SESSIONS
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
-from rosterd.reconcile.planning.next_plan import Planned, Situation, next_plan
-from rosterd.reconcile.planning.running_text import template_servers_of, text_on_disk
-from rosterd.reconcile.planning.runtime_step import Means
-from rosterd.settings import ServiceSettings, Settings
-from rosterd.system.bounded_input import label_of, opened, read_all
-from rosterd.system.interfaces import read_addresses
+from rosterd.proxy.runtime_api.responses import read_address
+from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
+from rosterd.proxy.socket import HAProxySocket, observe
+from rosterd.reconcile.haproxy_check import check_texts
+from rosterd.reconcile.planning.diff import PlanningContext
+from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
+from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
+from rosterd.serf.rpc import gossip_encryption
+from rosterd.settings import ServiceSettings, Settings, ignored_variables
+from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.files import label_of, opened, read_all
+from rosterd.system.network import read_addresses
+from rosterd.weights.effective import Facts, weigh
 
-if TYPE_CHECKING:  # the command loads little
+if TYPE_CHECKING:
     from rosterd.api.schema import DryRun
+
+
+async def blueprint_of(loaded: Settings, settings_file: Path | None, renderer: Renderer) -> ConfigRevision:
+    """Combine settings with the template that they name, and warn of old names in both.
+
+    Raises:
+        TemplateError: the template cannot be read or rendered.
+        StateDirUnreadable: the daemon would not start with the state directory.
+    """
+    sources = Sources(settings_file, loaded.proxy.template_file)
+    text = template_within(sources)
+    with suppress(FilesHang):
+        for name in read_within(partial(sources.old_names, text)):
+            typer.echo(f"rosterd: warning: {name}", err=True)
+        read_within(partial(check_state_dir, loaded.proxy.state_dir))
+    return await renderer.blueprint(loaded, text.template())
+
+
+# What `check` and `plan` say of the certificates for HTTPS.
+#
+# They read the folder as the daemon does, and change nothing.
+
+
+def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
+    """Return warnings about the certificates that were found."""
+    if not loaded.tls.is_on:
+        return ()
+    files, key = found.files, f"tls.certificates {loaded.tls.certificates}"
+    if not files:
+        return (f"{key}: {NOTHING_FOUND}",)
+    soon = time.time() + SOON_S
+    expiring = ((each.file, each.expires_at) for each in files if each.expires_at is not None)
+    names = frozenset(name.lower() for each in files for name in each.names)
+    return (
+        *(f"{key}/{file}: the certificate expires on {day_of(at)}" for file, at in expiring if at < soon),
+        *(f"services.hosts: no certificate has the name {host}" for host in _hosts(loaded) if not covers(names, host)),
+    )
+
+
+async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mapping[str, CopyChange]:
+    """Return what the running HAProxy lacks of the certificates, by the names of their files. Raises `ProxyError`."""
+    if not loaded.tls.is_on:
+        return {}
+    running = await loaded_certificates(socket, loaded.proxy.tls_dir)
+    if DEFAULT_CERTIFICATE not in running:
+        return {}  # it has no HTTPS yet: the reload that begins it brings all of them
+    copies: Copies = {}
+    with suppress(PermissionError):  # only rosterd's group may read them; they count where a file has a mistake
+        copies = read_copies(loaded.proxy.tls_dir)
+    copies = (await Admission().survey(loaded.tls, copies)).copies
+    changes = changes_of_haproxy(copies, running, ())
+    return {file_of(path): change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
+
+
+def _hosts(loaded: Settings) -> Iterator[str]:
+    return (host.lower() for service in loaded.services for host in service.hosts)
+
+
+def with_shares(
+    desired: Desired,
+    running: Running,
+    services: tuple[ServiceSettings, ...],
+    entries: Mapping[str, Entry],
+    status: Mapping[str, Any],
+) -> Desired:
+    """Return the desired state with effective weights; `status` is that of the daemon, empty without one.
+
+    Only the daemon knows the past. So where slow start, ejection or panic mode may be at work, a server keeps the
+    weight that it has unless the settings give it another one, and ignored checks stay ignored.
+    """
+    own = status.get("agent", {}).get("address")
+    here = (each.subject for each in entries.values() if isinstance(each.subject, Member) and each.subject.role == ROLE)
+    tags = next((each.tags for each in here if str(each.address) == own), {})
+    shown = {each["name"]: each for each in status.get("services", ())}
+    backends, forced = list[Backend](), set[ServerKey]()
+    for service, plain in zip(services, desired.backends, strict=True):
+        found, row = running.backends.get(service.name, {}), shown.get(service.name, {})
+        order = tuple(map(tuple, (row.get("zone") or {}).get("priorities", ())))
+        facts = Facts(service, plain, entries, found, zone=tags.get(service.prefer or "", ""), zone_order=order)
+        backend = weigh(facts, None, 0.0).backend if service.is_adjusted else plain
+        if service.slow_start_s or service.error_limit or row.get("checks_ignored"):
+            known = {server["name"]: server for server in row.get("servers", ())}
+            backend = backend.with_servers(dict(_as_they_run(plain, found, known)), ())
+        backends.append(backend)
+        if service.panic_ratio:
+            ignored = (name for name, seen in found.items() if seen.check_off and seen.up)
+            forced.update((service.name, name) for name in ignored if name in plain.by_name)
+    return desired.with_shares(tuple(backends), frozenset(forced))
+
+
+def _as_they_run(
+    backend: Backend, running: Mapping[str, RunningServer], known: Mapping[str, Mapping[str, Any]]
+) -> Iterator[tuple[str, Server]]:
+    """Yield the servers that are not drained and whose configured weight stays, with their running weight."""
+    for server in backend.servers:
+        seen, row = running.get(server.name), known.get(server.name, {})
+        is_same = 0 < server.weight == row.get("weight")
+        if seen is not None and is_same and (seen.weight > 0 or row.get("weight_reason")):
+            yield server.name, server.with_weight(seen.weight)
+
+
+# The commands that render settings and template as they are on disk with the present members: `render` and `plan`.
+#
+# The commands read the files and query the daemon and HAProxy as any other client; the daemon runs none of this. Each
+# returns its exit code. `child` is the process that renders, which the caller closes.
+#
+# Each command is one call of `asyncio.run`, which returns only a number: Python formats the result of that call, in
+# order
+# to drop the text, and for ten thousand servers that takes a third of a second.
 
 _NOW = 0.0
 """The time of every observation: a command sees one moment only."""
@@ -138,7 +257,7 @@ async def _plan(
     return 0 if answer["action"] == "nothing" else 1
 
 
-def check_against_daemon(blueprint: Blueprint) -> None:
+def check_against_daemon(blueprint: ConfigRevision) -> None:
     """Raise `SettingsError` if a running daemon would reject these settings because of its members."""
     try:
         members, status = (wait() for wait in _asked(blueprint.settings, None))
@@ -148,7 +267,7 @@ def check_against_daemon(blueprint: Blueprint) -> None:
     _refuse_moved_servers(blueprint, _table(EMPTY, records, blueprint.settings), status)
 
 
-def _refuse_moved_servers(blueprint: Blueprint, table: Table, status: Mapping[str, Any]) -> None:
+def _refuse_moved_servers(blueprint: ConfigRevision, table: Table, status: Mapping[str, Any]) -> None:
     routes = {each["name"]: each.get("routing") or {} for each in status.get("services", ())}
     applied = (
         ServiceSettings(name=name, match=routing["match"], port=routing["port"])
@@ -159,7 +278,7 @@ def _refuse_moved_servers(blueprint: Blueprint, table: Table, status: Mapping[st
         raise SettingsError((moved,))
 
 
-def _beside_others(blueprint: Blueprint, table: Table, status: Mapping[str, Any]) -> Blueprint:
+def _beside_others(blueprint: ConfigRevision, table: Table, status: Mapping[str, Any]) -> ConfigRevision:
     """Return the blueprint with the balancers of the table; a file of members does not say which one is this."""
     own = status.get("agent", {}).get("address")
     return blueprint.beside(table, ip_address(own) if own else None)
@@ -174,7 +293,9 @@ def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> No
             typer.echo(f"rosterd: warning: service {service['name']} is taken away, servers: {servers}", err=True)
 
 
-def _situation(blueprint: Blueprint, desired: Desired, running: Running, status: Mapping[str, Any]) -> Situation:
+def _situation(
+    blueprint: ConfigRevision, desired: Desired, running: Running, status: Mapping[str, Any]
+) -> PlannerInput:
     """Return the planner's input, completed by the daemon's status (empty without a daemon) and the files on disk."""
     proxy = blueprint.settings.proxy
     file = ConfigFile(proxy.config_file, proxy.state_dir)
@@ -186,18 +307,18 @@ def _situation(blueprint: Blueprint, desired: Desired, running: Running, status:
     }
     wanted = (status.get("generations", {}).get("desired") or {}).get("structure")
     left = status.get("plan", {}).get("left", []) if wanted == desired.structure else []
-    return Situation(
+    return PlannerInput(
         desired=desired,
         settings=blueprint.settings,
         running=running,
         text=text_on_disk(texts, running, template_servers_of(desired, running, blueprint)),
-        seen=Means(_NOW, departed=departed),
+        seen=PlanningContext(_NOW, departed=departed),
         on_trial=running.structure != "" and not is_of_blueprint(desired.structure, running.structure),
         left=frozenset(Reason(ReasonKind(row["kind"]), row["detail"]) for row in left),
     )
 
 
-def _planned(situation: Situation, status: Mapping[str, Any]) -> Planned:
+def _planned(situation: PlannerInput, status: Mapping[str, Any]) -> Planned:
     """Return the plan, in which actions that the daemon's HAProxy has already rejected count as rejected."""
     errors = {tuple(row["commands"]): row["error"] for row in status.get("refused", [])}
     planned = next_plan(situation)
@@ -239,8 +360,8 @@ def _asked(loaded: Settings, members_file: str | None) -> tuple[Answer, ...]:
 
 
 def _members(
-    blueprint: Blueprint, file: str | None, answers: tuple[Answer, ...]
-) -> tuple[Table, View, Mapping[str, Any]]:
+    blueprint: ConfigRevision, file: str | None, answers: tuple[Answer, ...]
+) -> tuple[Table, PolicyInput, Mapping[str, Any]]:
     """Return the members and the view of a file, or of the running daemon together with its status."""
     template_servers, tracked = blueprint.template_servers, blueprint.tracked_services
     skipped: dict[str, str] = {}
@@ -286,7 +407,7 @@ def _table(known: Table, records: tuple[MemberRecord, ...], settings: Settings) 
     return table
 
 
-def _served_lines(answer: Mapping[str, Any]) -> Lines:
+def _served_lines(answer: Mapping[str, Any]) -> ServersByBackend:
     return {
         service["name"]: {
             row["name"]: Server(
@@ -303,11 +424,11 @@ def _served_lines(answer: Mapping[str, Any]) -> Lines:
     }
 
 
-def _view(lines: Lines) -> View:
-    return View(served=lines, answering={}, health_score=0, by_hand=_manual_states(lines))
+def _view(lines: ServersByBackend) -> PolicyInput:
+    return PolicyInput(served=lines, answering={}, health_score=0, by_hand=_manual_states(lines))
 
 
-def _manual_states(lines: Lines) -> Mapping[ServerKey, AdminState]:
+def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
     return {
         (service, name): server.state
         for service, servers in lines.items()
@@ -316,7 +437,9 @@ def _manual_states(lines: Lines) -> Mapping[ServerKey, AdminState]:
     }
 
 
-def _decided(blueprint: Blueprint, table: Table, view: View, status: Mapping[str, Any]) -> tuple[Backend, ...]:
+def _decided(
+    blueprint: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
+) -> tuple[Backend, ...]:
     settings = blueprint.settings
     decision = decide(table, settings.services, view, settings.policy, _NOW)
     _warn_of_left_out(_left_out(table, decision, is_of_file=not status))
@@ -359,3 +482,49 @@ def _warn_of_left_out(members: Iterable[tuple[str, str]]) -> None:
         by_reason.setdefault(reason, []).append(name)
     for reason, names in by_reason.items():
         typer.echo(f"rosterd: warning: left out ({reason}): {', '.join(names)}", err=True)
+
+
+AGENT_WITHIN_S = 1.0
+"""How long `check` waits for the agent; without an answer, it checks the files alone."""
+
+
+def check(settings_file: Path | None, child: RenderChild) -> int:
+    """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples."""
+    renderer = Renderer(child)
+    loaded = load_within(settings_file)
+    blueprint = asyncio.run(blueprint_of(loaded, settings_file, renderer))
+    certificate_of(loaded.admin)
+    certificates = asyncio.run(Admission().checked(loaded))
+    warnings = [*certificate_warnings(loaded, certificates)]
+    blueprint.check_rules()
+    check_against_daemon(blueprint)
+    warnings += (*ambiguous_ports(loaded.services), *ignored_settings(blueprint.template, loaded))
+    samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
+    texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
+    warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)
+    if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
+        warnings.append(
+            f"{loaded.proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "
+            "a reload forgets which servers were down: take the line out, and rosterd adds what is needed"
+        )
+    if not loaded.policy.networks and asyncio.run(_gossip_is_open(loaded)):
+        warnings.append(OPEN_GOSSIP)
+    for variable in ignored_variables():
+        typer.echo(f"rosterd: warning: {variable} is ignored: a container platform set it, and it is no key", err=True)
+    for warning in warnings:
+        typer.echo(f"rosterd: warning: {warning}", err=True)
+    names = frozenset(service.name for service in loaded.services)
+    if why := asyncio.run(renderer.separated(blueprint, blueprint.variables(samples[1]), Loops(names))).obstacle:
+        typer.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
+    typer.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
+    return 0
+
+
+async def _gossip_is_open(loaded: Settings) -> bool:
+    """Return True if the agent reports that gossip is not encrypted; False if it does not answer in time."""
+    try:
+        async with asyncio.timeout(AGENT_WITHIN_S):
+            encrypted = await gossip_encryption(loaded.serf.host_port, loaded.serf.plain_auth_key)
+    except (SerfError, TimeoutError):
+        return False
+    return encrypted is False

@@ -14,8 +14,7 @@ from typing import Any
 import typer
 
 from rosterd.paths import KEYRING
-from rosterd.serf.key_rotation import KeyRotation, KeyTable, key_rotation, pending_key
-from rosterd.serf.keyring import Keyring, digest_of
+from rosterd.serf.keys import Keyring, KeyRotation, KeyTable, digest_of, key_rotation, pending_key
 from rosterd.settings import load
 
 Show = Callable[[Any], None]

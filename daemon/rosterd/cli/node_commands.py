@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from rosterd.api.node_states import last_servers, refusals, states_answer
-from rosterd.cli.act import announce_act
-from rosterd.cli.node_use import AgentAccess, Waiter
+from rosterd.cli.node_use import AgentAccess, Waiter, announce_act
 from rosterd.cli.queries import Show, ask_daemon
 from rosterd.cli.roll import Roll, carry_out, dry_run
 from rosterd.errors import DaemonUnreachable, NodeIsLast, NodeUnknown, NodeUnmoved
@@ -24,9 +23,8 @@ from rosterd.escaping import escaped
 from rosterd.model import AdminState
 from rosterd.serf.node_names import nodes_of
 from rosterd.serf.roll_lock import keep_drained
-from rosterd.serf.rpc_call import members
-from rosterd.serf.set_state import change_state
-from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown
+from rosterd.serf.rpc import members
+from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
 from rosterd.settings import SerfSettings, load
 
 

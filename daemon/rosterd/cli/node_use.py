@@ -1,23 +1,28 @@
-"""Waits until nodes are idle or back on every balancer.
-
-Each balancer gives its own verdict (`api/node_use.py`); `serf/server_use_query.py` says how they add up.
-"""
+"""Waits until nodes are idle or back on every balancer, and announces an operator's action."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import pwd
+import sys
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeAlias
 
-from rosterd.errors import NodeInUse, NodeUnknown, SerfUnreachable
-from rosterd.members.balancers import ROLE, lost_balancers
+from rosterd.errors import NodeInUse, NodeUnknown, SerfError, SerfUnreachable
+from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import MemberRecord
-from rosterd.model.balancer import ServerUse
+from rosterd.model.member import ServerUse
+from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.node_names import Node, find, nodes_of
-from rosterd.serf.rpc_call import ask_balancers, members
+from rosterd.serf.rpc import ask_balancers, members, send_event
 from rosterd.serf.server_use_query import CLOSE, QUERY, Unknown, payload_for, use_in
+
+# Waits until nodes are idle or back on every balancer.
+#
+# Each balancer gives its own verdict (`api/node_use.py`); `serf/server_use_query.py` says how they add up.
 
 INTERVAL_S = 0.5
 """Time between two rounds of queries."""
@@ -183,3 +188,21 @@ def _not_back(use: ServerUse | Unknown, *, elapsed_s: float, drained: bool) -> s
         return ""
     reason = use.unhealthy if drained else use.not_back
     return reason or ("waiting for a new health check" if use.checked_s > elapsed_s else "")
+
+
+async def announce_act(agent: AgentAccess, act: str, reason: str) -> None:
+    """Send the event. The act is done in any case, so a failure is only a warning."""
+    try:
+        await send_event(agent.address, agent.auth_key, EVENT, lambda node: payload_of(Act(act, _user(), node, reason)))
+    except SerfError as error:
+        sys.stderr.write(f"warning: this command is missing from the audit log: {error}\n")
+
+
+def _user() -> str:
+    """Return the name of the user that ran the command, also behind sudo."""
+    if name := os.environ.get("SUDO_USER"):
+        return name
+    try:
+        return pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        return f"user {os.getuid()}"

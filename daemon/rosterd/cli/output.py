@@ -12,13 +12,10 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from shutil import get_terminal_size
 from typing import Any
 
-from rosterd.api.balancer_lines import BALANCER_TITLES, balancer_cells
 from rosterd.api.certificates import certificates_line
 from rosterd.api.old_workers import old_workers_lines
-from rosterd.api.service_lines import listed_services
-from rosterd.api.troubles import AGENT, HAPROXY, KEPT, MANUAL_STATE, NOT_READY, troubles_of, unmatched
-from rosterd.api.verdicts import severity_of
-from rosterd.api.wording import UNKNOWN, Mood, duration, reachability
+from rosterd.api.problems import AGENT, HAPROXY, KEPT, MANUAL_STATE, NOT_READY, severity_of, troubles_of, unmatched
+from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Mood, balancer_cells, duration, listed_services, reachability
 from rosterd.cli.styled_line import Line, fitted, joined, line, width_of
 from rosterd.cli.top_layout import service_lines, verdict_line
 from rosterd.escaping import escaped

@@ -1,8 +1,4 @@
-"""The commands that query the running daemon; each function is the command of its name.
-
-The commands use the admin interface as any other client; the daemon runs none of this. Each returns its exit
-code. The caller chooses how an answer is shown.
-"""
+"""The commands that query the running daemon, and how they find it."""
 
 from __future__ import annotations
 
@@ -10,7 +6,9 @@ import contextlib
 import os
 import signal
 import time
+import tomllib
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -19,9 +17,75 @@ import typer
 
 from rosterd import compat
 from rosterd.admin.client import ask, follow
-from rosterd.api.verdicts import severity_of
-from rosterd.cli.admin_address import AdminAddress, admin_of, checked_admin_of
-from rosterd.errors import DaemonUnreachable, RosterdError
+from rosterd.api.problems import severity_of
+from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
+from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX
+from rosterd.system.files import read_text
+
+# Where the daemon's admin interface is, read from settings that may have mistakes.
+#
+# When an edit breaks the settings file, the daemon continues with the last good settings and reports the mistake. The
+# commands that query the daemon work then too: they read two keys of the section `admin` as they are written. Checking
+# all settings loads a library that takes longer than the rest of such a command, so that happens only when the daemon
+# does not answer: the mistake may be why.
+
+
+@dataclass(frozen=True, slots=True)
+class AdminAddress:
+    """The address of the admin interface, and its certificate; None without TLS."""
+
+    listen: str = ADMIN_LISTEN
+    tls_certificate_file: Path | None = None
+
+
+def admin_of(settings_file: Path | None) -> AdminAddress:
+    """Return where the daemon answers. Raises SettingsError if the settings do not say it."""
+    return _as_written(settings_file) or checked_admin_of(settings_file)
+
+
+def _as_written(settings_file: Path | None) -> AdminAddress | None:
+    """Return the address that the file and the environment have; None if they have none in its usual form."""
+    variables = {name.upper(): value for name, value in os.environ.items()}
+    section = f"{ENV_PREFIX}ADMIN"
+    if section in variables:
+        return None
+    try:
+        written = {} if settings_file is None else tomllib.loads(read_text(settings_file)).get("admin", {})
+    except (OSError, ValueError, RecursionError):
+        return None
+    if not isinstance(written, dict):
+        return None
+    listen = variables.get(f"{section}__LISTEN", written.get("listen", ADMIN_LISTEN))
+    certificate = variables.get(f"{section}__TLS_CERTIFICATE_FILE", written.get("tls_certificate_file", ""))
+    if not isinstance(listen, str) or not isinstance(certificate, str):
+        return None
+    return AdminAddress(listen, Path(certificate) if certificate else None)
+
+
+def checked_admin_of(settings_file: Path | None) -> AdminAddress:
+    """Return where the daemon answers, and print a warning if other settings are not valid.
+
+    Raises:
+        SettingsError: those of the admin interface are not valid.
+    """
+    from rosterd.settings import load, load_admin  # noqa: PLC0415  takes longer than all else that a query does
+
+    try:
+        admin = load(settings_file).admin
+    except SettingsError as error:
+        try:
+            admin = load_admin(settings_file)
+        except SettingsError:
+            raise error from None
+        warning = f"the settings are not valid; asked at {admin.listen} all the same"
+        typer.echo(f"rosterd: warning: {warning} (`rosterd check` lists what is wrong)", err=True)
+    return AdminAddress(admin.listen, admin.tls_certificate_file)
+
+
+# The commands that query the running daemon; each function is the command of its name.
+#
+# The commands use the admin interface as any other client; the daemon runs none of this. Each returns its exit
+# code. The caller chooses how an answer is shown.
 
 RETRY_S = 1.0
 """Time between two attempts to follow the events of a daemon that does not answer."""

@@ -14,11 +14,10 @@ import typer
 
 from rosterd.errors import RecordingError
 from rosterd.recording.anonymous import anonymized
-from rosterd.recording.disk_ring import frames_in
-from rosterd.recording.file import MAX_FILE_BYTES, MAX_LINE_BYTES, frames_of, frames_since, text_of
+from rosterd.recording.recorder import MAX_FILE_BYTES, MAX_LINE_BYTES, frames_in, frames_of, frames_since, text_of
 from rosterd.recording.replay import Replay, replayed
 from rosterd.settings import load
-from rosterd.system.bounded_input import label_of, opened, read_lines
+from rosterd.system.files import label_of, opened, read_lines
 
 STDOUT = "-"
 

@@ -25,16 +25,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from rosterd.api.node_states import refusals, too_few_left
-from rosterd.cli.act import announce_act
-from rosterd.cli.node_use import INTERVAL_S, AgentAccess, Waiter
+from rosterd.cli.node_use import INTERVAL_S, AgentAccess, Waiter, announce_act
 from rosterd.errors import NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
 from rosterd.members.validation import parse_member, parse_status
 from rosterd.model import AdminState, Member, Status
 from rosterd.serf.node_names import Node
 from rosterd.serf.roll_lock import refuse_other_roll, roll_lock
-from rosterd.serf.rpc_call import members
-from rosterd.serf.set_state import change_state
-from rosterd.serf.state_change import ChangeTimeouts
+from rosterd.serf.rpc import members
+from rosterd.serf.state_change import ChangeTimeouts, change_state
 
 PLACE = "{}"
 """Stands for the node's name in the command."""

@@ -31,8 +31,8 @@ from rich.live import Live
 from rich.text import Text
 
 from rosterd.admin.client import ask
-from rosterd.cli.admin_address import AdminAddress, admin_of
 from rosterd.cli.output import PIPE_WIDTH
+from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.cli.styled_line import Line
 from rosterd.cli.top_layout import LastAnswer, picture, with_others
 from rosterd.errors import DaemonUnreachable

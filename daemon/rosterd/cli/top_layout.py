@@ -12,12 +12,10 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
-from rosterd.api import change_lines
-from rosterd.api.service_lines import ServerLine, ServiceLines, listed_services
-from rosterd.api.troubles import troubles_of
-from rosterd.api.verdicts import Verdict, health_of, sync_of
-from rosterd.api.wording import UNKNOWN, Mood, duration, states_in
-from rosterd.cli.admin_address import AdminAddress
+from rosterd.api import wording as change_lines
+from rosterd.api.problems import Verdict, health_of, sync_of, troubles_of
+from rosterd.api.wording import UNKNOWN, Mood, ServerLine, ServiceLines, duration, listed_services, states_in
+from rosterd.cli.queries import AdminAddress
 from rosterd.cli.styled_line import Line, fitted, joined, line, width_of
 from rosterd.escaping import escaped
 

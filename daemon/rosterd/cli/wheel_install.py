@@ -23,7 +23,7 @@ from typing import Final
 
 from rosterd.errors import SetupRefused
 from rosterd.paths import ETC, RUN, SETTINGS_FILE, STATE
-from rosterd.system.whole_file import Rights, replace_file
+from rosterd.system.files import Rights, replace_file
 
 BIN: Final = Path(sys.prefix, "bin")
 SHARE: Final = Path(sys.prefix, "share/rosterd")

@@ -1,44 +1,175 @@
-"""The operator's edits of settings and template: each becomes a candidate, or an error with the reason.
-
-Rules:
-
-- An edit is read when its files are complete; `settling` decides when they are.
-- Contents matter, not events: when a file may have changed, it is read again and compared.
-- A broken edit changes nothing. The rollout keeps its error. The daemon logs the error once, and logs its end.
-- An edit for which the machine had no memory or time is tried again, as if its files had just been written.
-- So are settings that were rejected or held back for their certificates, which may be corrected without an edit.
-- Settings that need a restart keep their old values, and the log names them.
-- Files are read, watched and tested beside the loop, which continues meanwhile and takes the result later. Files that
-  do not answer, and a template that does not end, are broken edits.
-"""
+"""Watches settings and template: each edit becomes a candidate, or an error."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable
+import os
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 import structlog
+from watchdog.events import FileSystemEvent, FileSystemEventHandler
+from watchdog.observers import Observer
+from watchdog.observers.api import BaseObserver, ObservedWatch
 
 from rosterd.compat import OldName
-from rosterd.config.blueprint import Blueprint
-from rosterd.config.files import Sources, TemplateText, looks_of
+from rosterd.config.files import FileChange, Looks, Settling, Sources, TemplateText, looks_of
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
-from rosterd.config.settling import FileChange, Looks, Settling
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
-from rosterd.policy.candidate import matching_members
-from rosterd.policy.ports import moved_servers
+from rosterd.policy.candidates import matching_members, moved_servers
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
-from rosterd.system.file_reader import FileReader, FilesHang
-from rosterd.system.file_stamp import stamp_of
-from rosterd.system.ticks import next_time
+from rosterd.system.event_loop import next_time
+from rosterd.system.file_reader import FileReader, FilesHang, read_within
+from rosterd.system.files import stamp_of
 
 log = structlog.get_logger(__name__)
+
+# The watcher of settings and template: watchdog, in its own thread.
+#
+# It watches the directories of the files, because editors and `os.replace` put a new inode in place of a file, and
+# reports the changes of each file. It reads no file: `settling` decides when an edit is complete, and `edits` reads it.
+
+STOP_WITHIN_S = 1.0
+"""The maximum wait for the end of the watcher's thread, so that it cannot keep the daemon from stopping."""
+
+_CHANGES: Mapping[str, FileChange] = {
+    "created": FileChange.CREATED,
+    "modified": FileChange.WRITTEN,
+    "closed": FileChange.CLOSED,
+    "deleted": FileChange.GONE,
+    "attrib": FileChange.TOUCHED,
+}
+"""The change of the source file by the type of an event. Events of opening and reading are ignored."""
+
+
+class Wake(Protocol):
+    """The function that the watcher calls with a change of a file, in the loop's thread."""
+
+    def __call__(self, path: Path, change: FileChange, /) -> None:
+        """Note the change of a file."""
+
+
+class _Handler(FileSystemEventHandler):
+    """Passes events to the loop; it runs in watchdog's thread and does nothing else."""
+
+    def __init__(self, report: Callable[[Path, FileChange], object]) -> None:
+        self.names: Mapping[Path, Path] = {}
+        """The watched files by the paths in events: a link and its target are one file."""
+        self._report = report
+
+    def on_any_event(self, event: FileSystemEvent) -> None:
+        if event.event_type == "moved":
+            self._hand_over(event.src_path, FileChange.GONE)
+            self._hand_over(event.dest_path, FileChange.REPLACED)
+        elif (change := _CHANGES.get(event.event_type)) is not None:
+            self._hand_over(event.src_path, change)
+
+    def _hand_over(self, raw: bytes | str, change: FileChange) -> None:
+        path = Path(raw.decode(errors="surrogateescape") if isinstance(raw, bytes) else raw)
+        folder = self.names.get(path.parent)
+        name = folder / path.name if folder is not None else self.names.get(path)
+        if name is not None:
+            self._report(name, change)
+
+
+class Watcher:
+    """Watches files; each edit may change which files these are."""
+
+    def __init__(self) -> None:
+        """Start without watched files."""
+        self._files: frozenset[Path] = frozenset()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._observer: BaseObserver | None = None
+        self._handler: _Handler | None = None
+        self._watches: dict[Path, ObservedWatch] = {}
+        self._refused: frozenset[Path] = frozenset()
+
+    @contextmanager
+    def watching(self, wake: Wake) -> Iterator[None]:
+        """Call `wake` in the running loop whenever one of the files changes, until the context ends.
+
+        A directory that cannot be watched is logged and left out: polling finds edits there later.
+        """
+        loop = self._loop = asyncio.get_running_loop()
+        self._handler = _Handler(lambda path, change: loop.call_soon_threadsafe(wake, path, change))
+        self._observer = Observer()
+        self._observer.start()
+        try:
+            yield
+        finally:
+            with suppress(FilesHang):  # a mount that does not answer can block the observer's lock
+                read_within(partial(_stop, self._observer), STOP_WITHIN_S)
+            self._observer = self._handler = None
+            self._watches.clear()
+
+    def follow(self, files: Iterable[Path]) -> None:
+        """Watch these files instead of the earlier ones; a link is followed to its current target.
+
+        A directory stands for all files in it.
+
+        This may block if a mount does not answer, so it is called from a thread other than the loop's.
+        """
+        self._files = frozenset(files)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        observer, handler, loop = self._observer, self._handler, self._loop
+        if observer is None or handler is None or loop is None:
+            return
+        names = {path: file for file in self._files for path in _paths_of(file)}
+        handler.names = names
+        wanted = {path.parent for path in names} | {path for path in names if path.is_dir()}
+        for directory in self._watches.keys() - wanted:
+            observer.unschedule(self._watches.pop(directory))
+        refused = set()
+        for directory in sorted(wanted - self._watches.keys()):
+            try:
+                self._watches[directory] = observer.schedule(handler, str(directory))
+            except OSError as error:
+                refused.add(directory)
+                if directory not in self._refused:
+                    loop.call_soon_threadsafe(_log_refused, directory, str(error))
+        self._refused = frozenset(refused)
+
+
+def _stop(observer: BaseObserver) -> None:
+    observer.stop()
+    observer.join()
+
+
+def _log_refused(directory: Path, error: str) -> None:
+    effect = "edits there are found by polling, within a second"
+    log.warning("watch.failed", directory=str(directory), error=error, effect=effect)
+
+
+def _paths_of(file: Path) -> tuple[Path, Path]:
+    """Return the paths by which events may name a file: its own path, and the target of a link.
+
+    Directories are given by their real paths, because inotify has one watch for each directory, whatever its name.
+    """
+    return Path(os.path.realpath(file.parent)) / file.name, Path(os.path.realpath(file))
+
+
+# The operator's edits of settings and template: each becomes a candidate, or an error with the reason.
+#
+# Rules:
+#
+# - An edit is read when its files are complete; `settling` decides when they are.
+# - Contents matter, not events: when a file may have changed, it is read again and compared.
+# - A broken edit changes nothing. The rollout keeps its error. The daemon logs the error once, and logs its end.
+# - An edit for which the machine had no memory or time is tried again, as if its files had just been written.
+# - So are settings that were rejected or held back for their certificates, which may be corrected without an edit.
+# - Settings that need a restart keep their old values, and the log names them.
+# - Files are read, watched and tested beside the loop, which continues meanwhile and takes the result later. Files that
+#   do not answer, and a template that does not end, are broken edits.
 
 KEPT = "the last known good settings and template stay in force"
 USED = "they are used as far as they go: there are no last good ones"
@@ -70,10 +201,10 @@ class Edits:
         sources: Sources,
         text: TemplateText,
         follow: Callable[[Iterable[Path]], object],
-        combine: Callable[[Settings, Template], Awaitable[Blueprint]],
+        combine: Callable[[Settings, Template], Awaitable[ConfigRevision]],
         clock: Callable[[], float],
         admit: Callable[[Settings, Settings], Awaitable[Settings]] | None = None,
-        vet: Callable[[Blueprint], Awaitable[None]] | None = None,
+        vet: Callable[[ConfigRevision], Awaitable[None]] | None = None,
     ) -> None:
         """Start with the template `text` as the known one.
 
@@ -95,7 +226,7 @@ class Edits:
         self._rejected_since: float | None = None
         self._files = self._files_of(text)
         self._settling = Settling({})
-        self._found: Blueprint | SettingsError | TemplateError | None = None
+        self._found: ConfigRevision | SettingsError | TemplateError | None = None
         self._is_trying = False
         self._retry_at: float | None = None
         self._hangs = False
@@ -154,7 +285,7 @@ class Edits:
         if found is None:
             return False
         newest = self.rollout.newest
-        if not isinstance(found, Blueprint):
+        if not isinstance(found, ConfigRevision):
             self._refuse(str(found), KEPT)
             return False
         if found.broken_rules:
@@ -189,7 +320,7 @@ class Edits:
             async with asyncio.timeout(look_at - now):
                 await self._noted.wait()
 
-    async def _read_if_complete(self) -> Blueprint | SettingsError | TemplateError | None:
+    async def _read_if_complete(self) -> ConfigRevision | SettingsError | TemplateError | None:
         """Return the result of the files once they are complete; None if they have not changed, or still change."""
         if self._retry_at is not None and self._clock() >= self._retry_at:
             self._retry_at = None  # each further note would restart the debounce
@@ -216,7 +347,7 @@ class Edits:
             if stamp != known[path].stamp:
                 self._settling.note(path, FileChange.UNSEEN, self._clock())
 
-    async def _try(self, read: _Read) -> Blueprint | SettingsError | TemplateError:
+    async def _try(self, read: _Read) -> ConfigRevision | SettingsError | TemplateError:
         """Combine settings and template, or return what is wrong with them."""
         self._retry_at = None
         for name in read.old_names:
@@ -243,7 +374,7 @@ class Edits:
             return error
         return blueprint
 
-    def _lacks_members(self, blueprint: Blueprint) -> bool:
+    def _lacks_members(self, blueprint: ConfigRevision) -> bool:
         return len(matching_members(self._table.entries, blueprint.ports.matching)) < len(blueprint.services)
 
     async def _admitted(self, edited: Settings, current: Settings) -> Settings:
@@ -282,7 +413,7 @@ class Edits:
                 self._settling.note(path, FileChange.TOUCHED, now)
         return self._settling.is_under_way
 
-    def _propose(self, blueprint: Blueprint) -> None:
+    def _propose(self, blueprint: ConfigRevision) -> None:
         newest, in_force = self.rollout.newest, self.rollout.last_good_or_candidate
         log.info(
             "config.candidate_loaded",

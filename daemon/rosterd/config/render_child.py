@@ -1,20 +1,37 @@
-"""The process that renders templates, as its parent sees it.
-
-It takes a moment to start. So a program starts it first and then loads its own modules; this one is loaded fast. Rules:
-
-- The process is started before the first request.
-- The process inherits one socket and no other descriptor. It finds Python modules on its parent's path; the current
-  directory is not searched.
-"""
+"""The rendering process as its parent sees it, and the protocol between the two."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import socket
+import struct
 import subprocess
 import sys
+from collections.abc import Iterable
 from pathlib import Path
+
+from rosterd.config.template_types import Variables
+
+CPU_S = 2.0
+CPU_PER_SERVICE_S = 0.001
+LENGTH = struct.Struct("!Q")
+TEXTS, MISTAKE = b"T", b"M"
+
+
+def max_cpu_s(variables: Iterable[Variables]) -> float:
+    """Return how much processor time a request with these variables may take."""
+    return CPU_S + CPU_PER_SERVICE_S * sum(len(each.services) for each in variables)
+
+
+# The process that renders templates, as its parent sees it.
+#
+# It takes a moment to start. So a program starts it first and then loads its own modules; this one is loaded fast.
+# Rules:
+#
+# - The process is started before the first request.
+# - The process inherits one socket and no other descriptor. It finds Python modules on its parent's path; the current
+#   directory is not searched.
 
 END_WITHIN_S = 1.0
 """The maximum wait for a killed process. Usually it ends at once; the kernel cannot end some processes."""

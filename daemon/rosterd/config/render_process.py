@@ -25,7 +25,7 @@ import socket
 from collections.abc import Sequence
 from pathlib import Path
 
-from rosterd.config.render_protocol import CPU_S, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_child import CPU_S, LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.server_loops import separated
 from rosterd.config.template import Template
 from rosterd.config.template_engine import rendered

@@ -1,35 +1,92 @@
-"""The texts that templates make: Jinja2 in a sandbox.
-
-Pure. The rendering process runs this module (`render_process`); the daemon itself never executes a template. Rules:
-
-- `StrictUndefined`: a misspelled name in the template is an error with its line, not an empty text.
-- The same input gives the same text, byte for byte: without time, random numbers or unordered values.
-- The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
-  Python itself. The limits of the rendering process bound time and memory, which a sandbox cannot.
-- The length of the text is bounded.
-"""
+"""Jinja2 in a sandbox, and the files that a template includes."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
 from types import CodeType, TracebackType
 from typing import Any
 
-from jinja2 import FunctionLoader, StrictUndefined, TemplateSyntaxError
+from jinja2 import Environment, FunctionLoader, StrictUndefined, TemplateSyntaxError, nodes
 from jinja2 import Template as CompiledTemplate
 from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
 from rosterd.config.template import MAX_TEXT, Template
-from rosterd.config.template_includes import references
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
+
+# The files that a template includes, imports or extends, as its text names them.
+#
+# Pure. Rules:
+#
+# - The name of each such file is a literal, so that all files of a template are known before it is rendered: they are
+#   watched, compared, and kept together with it.
+# - A name is a path below the template's own folder: relative, without `..`. Links are followed.
+# - An absent file is a mistake, except in `{% include … ignore missing %}` and in a list of names.
+
+
+@dataclass(frozen=True, slots=True)
+class Reference:
+    """A name in an `include`, `import` or `extends`, and the line of that tag."""
+
+    name: str
+    line: int
+    is_optional: bool
+
+
+def references(environment: Environment, source: str, label: str) -> tuple[Reference, ...]:
+    """Return the names in a template's text, in their order. Raises `TemplateError` with the line of an invalid name.
+
+    The text must be one that Jinja can parse.
+    """
+    return tuple(_references(environment.parse(source), label))
+
+
+def _references(tree: nodes.Template, label: str) -> Iterator[Reference]:
+    for node in tree.find_all((nodes.Extends, nodes.FromImport, nodes.Import, nodes.Include)):
+        names, is_list = _names(node, f"{label}:{node.lineno}")
+        for name in names:
+            _check(name, f"{label}:{node.lineno}")
+            may_be_absent = is_list or (isinstance(node, nodes.Include) and node.ignore_missing)
+            yield Reference(name, node.lineno, may_be_absent)
+
+
+def _names(node: nodes.Node, place: str) -> tuple[list[str], bool]:
+    given = getattr(node, "template", None)
+    items = given.items if isinstance(given, nodes.List | nodes.Tuple) else [given]
+    names = [item.value for item in items if isinstance(item, nodes.Const) and isinstance(item.value, str)]
+    if len(names) != len(items):
+        raise TemplateError(
+            f"{place}: the name of an included file has to be written out, such as "
+            '{% include "parts/limits.cfg.j2" %}, so that rosterd knows which files to watch'
+        )
+    return names, items != [given]
+
+
+def _check(name: str, place: str) -> None:
+    steps = name.split("/")
+    if any(step in ("", ".", "..") for step in steps) or "\\" in name or "\0" in name:
+        raise TemplateError(
+            f"{place}: {name!r} is not a path below the template's folder: "
+            "put the file there, and write its name without a leading '/' and without '.' and '..'"
+        )
+
+
+# The texts that templates make: Jinja2 in a sandbox.
+#
+# Pure. The rendering process runs this module (`render_process`); the daemon itself never executes a template. Rules:
+#
+# - `StrictUndefined`: a misspelled name in the template is an error with its line, not an empty text.
+# - The same input gives the same text, byte for byte: without time, random numbers or unordered values.
+# - The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
+#   Python itself. The limits of the rendering process bound time and memory, which a sandbox cannot.
+# - The length of the text is bounded.
 
 _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
 _OPEN = frozenset({AdminState, Balancer, CheckView, IPv4Address, IPv6Address, ProxyView, Route, Server, ServiceView})

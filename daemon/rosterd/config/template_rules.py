@@ -23,9 +23,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from rosterd.config.template import Template
 from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
-from rosterd.proxy.config_text.config_errors import template_line
-from rosterd.proxy.config_text.config_lines import config_lines
-from rosterd.proxy.config_text.contents import ServerDefaults
+from rosterd.proxy.config_text.diagnostics import template_line
+from rosterd.proxy.config_text.lines import config_lines
+from rosterd.proxy.config_text.parser import ServerDefaults
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 
 MAX_RULES_SHOWN = 10

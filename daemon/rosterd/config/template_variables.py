@@ -1,9 +1,4 @@
-"""The variables of a template, and the digest of its texts.
-
-Pure; `template_engine` makes the text itself, in a separate process. The text has a line with `structure`, a digest of
-the text without its servers. HAProxy shows this digest in `show info`, so a daemon that has just started knows which
-settings and template HAProxy runs.
-"""
+"""The variables of a template, and the configuration hash."""
 
 from __future__ import annotations
 
@@ -13,19 +8,51 @@ from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
-from rosterd.config.host_routes import routes, wildcard_labels
 from rosterd.config.template import Template
-from rosterd.config.template_types import CheckView, ProxyView, ServiceView, TlsView, Variables
+from rosterd.config.template_types import CheckView, ProxyView, Route, ServiceView, TlsView, Variables
 from rosterd.errors import TemplateError
-from rosterd.members.balancers import UNKNOWN
+from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
-from rosterd.proxy.config_text.config_lines import config_lines
-from rosterd.proxy.config_text.contents import read_contents
-from rosterd.proxy.config_text.service_sections import without_sections
+from rosterd.proxy.config_text.lines import config_lines
+from rosterd.proxy.config_text.parser import read_contents, without_sections
 from rosterd.proxy.config_text.state_file import with_server_state
-from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
-from rosterd.settings.effective import effective_retries, effective_service
+from rosterd.settings import WILDCARD, CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
+from rosterd.settings.schema import effective_retries, effective_service
+
+# The routes from host names to services, in the order in which HAProxy must test them.
+#
+# Pure. Full names come before wildcards, and a longer wildcard comes before a shorter one, whatever their services:
+# `api.example.org`, then `*.api.example.org`, then `*.example.org`.
+
+USUAL_LABELS = 4
+"""Wildcards up to this number of labels behind `*.` come and go without another text of the configuration."""
+
+
+def wildcard_labels(services: Iterable[ServiceSettings]) -> tuple[int, ...]:
+    """Return the numbers of labels that a wildcard may have behind `*.`, the largest first."""
+    deepest = (host.count(".") for service in services for host in service.hosts if host.startswith(WILDCARD))
+    return tuple(range(max((USUAL_LABELS, *deepest)), 0, -1))
+
+
+def routes(services: Iterable[ServiceSettings]) -> tuple[Route, ...]:
+    """Return the routes to all HTTP services that have hosts."""
+    exact: list[Route] = []
+    suffixes: list[Route] = []
+    for service in services:
+        if names := tuple(host for host in service.hosts if not host.startswith(WILDCARD)):
+            exact.append(Route(service.name, names, is_suffix=False))
+        ends = [host.removeprefix("*") for host in service.hosts if host.startswith(WILDCARD)]
+        suffixes += [Route(service.name, (end,), is_suffix=True) for end in ends]
+    return (*exact, *sorted(suffixes, key=lambda route: -len(route.hosts[0])))
+
+
+# The variables of a template, and the digest of its texts.
+#
+# Pure; `template_engine` makes the text itself, in a separate process. The text has a line with `structure`, a digest
+# of
+# the text without its servers. HAProxy shows this digest in `show info`, so a daemon that has just started knows which
+# settings and template HAProxy runs.
 
 SAMPLES = (
     Server("sample-v4", 1, IPv4Address("192.0.2.1"), 1, 100, AdminState.READY),

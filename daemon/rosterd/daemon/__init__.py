@@ -20,38 +20,36 @@ from pathlib import Path
 import structlog
 
 from rosterd import __version__
-from rosterd.admin.insight import Insight
-from rosterd.admin.on_demand import Readers, on_demand
-from rosterd.admin.traffic.traffic_reader import ANSWER_WITHIN_S
-from rosterd.admin.traffic.traffic_recorder import TrafficRecorder
+from rosterd.admin.sources import ANSWER_WITHIN_S, DataSources, Readers, on_demand
+from rosterd.admin.traffic import TrafficRecorder
+from rosterd.config.edits import Watcher
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
-from rosterd.config.watcher import Watcher
 from rosterd.daemon.admin_interface import admin_interface
-from rosterd.daemon.lifecycle import Part, kept_running, notify_alive, run_until_stopped
-from rosterd.daemon.serf_parts import balancer_states, serf_parts, subscription
-from rosterd.daemon.signals import handling_signals
-from rosterd.daemon.surroundings import build_edits, build_old_workers, build_surroundings
+from rosterd.daemon.lifecycle import Part, handling_signals, kept_running, notify_alive, run_until_stopped
+from rosterd.daemon.wiring import (
+    balancer_states,
+    build_edits,
+    build_old_workers,
+    build_surroundings,
+    serf_parts,
+    subscription,
+)
 from rosterd.errors import StateDirTaken
 from rosterd.proxy.runtime_relay import RuntimeRelay
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.parts import Loop
 from rosterd.reconcile.reporter import report_of
-from rosterd.recording.disk_ring import DiskRing
-from rosterd.recording.recorder import FlightRecorder
+from rosterd.recording.recorder import DiskRing, FlightRecorder
 from rosterd.settings import ProxySettings, SerfSettings, Settings, ignored_variables, split_host_port
-from rosterd.system.directory_lock import directory_locked
-from rosterd.system.event_loop import EventLoop
-from rosterd.system.garbage import short_collections
-from rosterd.system.local_addresses import LocalAddresses
+from rosterd.system.event_loop import EventLoop, short_collections
+from rosterd.system.files import directory_locked
+from rosterd.system.network import LocalAddresses
 from rosterd.telemetry import logging
-from rosterd.telemetry.counters import Metrics
-from rosterd.telemetry.event_buffer import EventBuffer
-from rosterd.telemetry.event_limit import EventLimit, report_omitted
-from rosterd.telemetry.log_writer import LogWriter, report_dropped
-from rosterd.telemetry.loop_lag import LagReport, LagSelector
-from rosterd.telemetry.stdlib_logs import StdlibLogs
+from rosterd.telemetry.events import EventBuffer, EventLimit, report_omitted
+from rosterd.telemetry.logging import LogWriter, StdlibLogs, report_dropped
+from rosterd.telemetry.metrics import LagReport, LagSelector, Metrics
 
 log = structlog.get_logger(__name__)
 
@@ -127,10 +125,10 @@ async def _run(settings_file: Path | None, settings: Settings, process: _Process
         log.info("daemon.stopped")
 
 
-def _insight(serf: SerfSettings, loop: Loop, history: EventBuffer, metrics: Metrics, readers: Readers) -> Insight:
+def _insight(serf: SerfSettings, loop: Loop, history: EventBuffer, metrics: Metrics, readers: Readers) -> DataSources:
     """Return what the admin interface answers from."""
     report = partial(report_of, loop)
-    return Insight(
+    return DataSources(
         report,
         lambda: (loop.controller.version, history.count),
         history,
@@ -140,7 +138,7 @@ def _insight(serf: SerfSettings, loop: Loop, history: EventBuffer, metrics: Metr
     )
 
 
-def _traffic_recorder(proxy: ProxySettings, insight: Insight) -> TrafficRecorder:
+def _traffic_recorder(proxy: ProxySettings, insight: DataSources) -> TrafficRecorder:
     return TrafficRecorder(
         history=insight.traffic_history,
         events=insight.history,

@@ -6,17 +6,16 @@ import contextlib
 
 import structlog
 
-from rosterd.admin.http.certificate import certificate_of
-from rosterd.admin.http.connections import MAX_CONNECTIONS, WANTED_DESCRIPTORS, limits_within
-from rosterd.admin.insight import Insight
+from rosterd.admin.http.listener import MAX_CONNECTIONS, WANTED_DESCRIPTORS, certificate_of, limits_within
 from rosterd.admin.server import Access, serving
+from rosterd.admin.sources import DataSources
 from rosterd.settings import AdminSettings
-from rosterd.system.descriptors import raise_limit
+from rosterd.system.process import raise_limit
 
 log = structlog.get_logger(__name__)
 
 
-def admin_interface(admin: AdminSettings, insight: Insight) -> contextlib.AbstractAsyncContextManager[None]:
+def admin_interface(admin: AdminSettings, insight: DataSources) -> contextlib.AbstractAsyncContextManager[None]:
     """Return the admin interface, with as many connections as the process's descriptors allow."""
     limits = limits_within(descriptors := raise_limit(WANTED_DESCRIPTORS))
     if limits.max_connections < MAX_CONNECTIONS:

@@ -1,16 +1,4 @@
-"""Flap damping: members that come, go or change repeatedly get a penalty that decays; above a limit they are damped.
-
-Pure. Each departure of an alive member costs it one point, and the points halve every `flap_half_life_s`. A member that
-reaches `flap_limit` points is damped until half of the limit is left. Rules:
-
-- A member departs when it leaves or fails, and when its tags take it out of the traffic where it served: another role,
-  port or state, or weight 0. Any other change of its weight or state costs `CHANGE_POINTS`.
-- Points are kept for the member's name and for its address and port: a new incarnation has a new name at the same
-  place, and a node that moves keeps its name. A place gets points only from members that served there, because every
-  program that reaches the gossip port can claim any place.
-- Only the member's own changes count. A member that is unseen because the local agent restarted gets no points.
-- This module decides which members are damped. Policy decides what that means: a service may have no other server.
-"""
+"""Flap damping: members that come, go or change repeatedly get a penalty that decays."""
 
 from __future__ import annotations
 
@@ -19,10 +7,25 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from rosterd.members.table import Table, changed_names
+from rosterd.members.table import EMPTY, Table, changed_names
 from rosterd.members.validation import TaggedService
 from rosterd.model import Address, AdminState, Entry, Member, Status
 from rosterd.model.layered import with_changes
+
+# Flap damping: members that come, go or change repeatedly get a penalty that decays; above a limit they are damped.
+#
+# Pure. Each departure of an alive member costs it one point, and the points halve every `flap_half_life_s`. A member
+# that
+# reaches `flap_limit` points is damped until half of the limit is left. Rules:
+#
+# - A member departs when it leaves or fails, and when its tags take it out of the traffic where it served: another
+# role,
+#   port or state, or weight 0. Any other change of its weight or state costs `CHANGE_POINTS`.
+# - Points are kept for the member's name and for its address and port: a new incarnation has a new name at the same
+#   place, and a node that moves keeps its name. A place gets points only from members that served there, because every
+#   program that reaches the gossip port can claim any place.
+# - Only the member's own changes count. A member that is unseen because the local agent restarted gets no points.
+# - This module decides which members are damped. Policy decides what that means: a service may have no other server.
 
 MIN_POINTS: Final = 0.01
 """Penalties that have decayed below this are forgotten."""
@@ -208,3 +211,61 @@ def keys_of(entry: Entry) -> Iterator[Key]:
     yield _name(entry)
     if isinstance(entry.subject, Member):
         yield "place", entry.subject.address, entry.subject.port
+
+
+# The members that are damped, by their penalties. Follows the member table, by what changes in it.
+#
+# A penalty belongs to a name or to a place (`flap_damping`). Every member at a damped place is damped, so the members
+# are kept by their place: among thousands, a look at each of them would cost more than the change of one. While nothing
+# is damped, as usual, they are not looked at.
+
+
+class DampedMembers:
+    """The alive members of a table that penalties damp."""
+
+    def __init__(self, table: Table = EMPTY) -> None:
+        self._newest = table
+        self._table = EMPTY
+        """The table by which `_names` was brought up to date last."""
+        self._names: dict[Key, set[str]] = {}
+
+    def follow(self, table: Table) -> None:
+        """Take the newest table."""
+        self._newest = table
+
+    def _update_names(self, table: Table) -> None:
+        for name in changed_names(self._table, table):
+            if (old := self._table.entries.get(name)) is not None:
+                for key in keys_of(old):
+                    self._forget(key, name)
+            if (new := table.entries.get(name)) is not None:
+                for key in keys_of(new):
+                    self._names.setdefault(key, set()).add(name)
+        self._table = table
+
+    def until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return the alive members that are damped, by name, each with the time at which that ends."""
+        return self._with(damping_ends(penalties, limits, now))
+
+    def strictly_until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return those that are damped even if no other member would serve, each with the time at which that ends."""
+        return self._with(strict_damping_ends(penalties, limits, now))
+
+    def _with(self, ends: Mapping[Key, float]) -> Mapping[str, float]:
+        if not ends:
+            return {}
+        self._update_names(self._newest)
+        found: dict[str, float] = {}
+        for key, until in ends.items():
+            for name in self._alive(self._names.get(key, ())):
+                found[name] = max(until, found.get(name, until))
+        return found
+
+    def _alive(self, names: Iterable[str]) -> Iterable[str]:
+        return (name for name in names if self._table.entries[name].status is Status.ALIVE)
+
+    def _forget(self, key: Key, name: str) -> None:
+        names = self._names[key]
+        names.remove(name)
+        if not names:
+            del self._names[key]

@@ -1,27 +1,45 @@
-"""The member table: the agent's replies, accumulated over time.
-
-Pure. `advance` takes the table, the newest reply and the time, and returns the next table and the changes. Rules:
-
-- The reply is the whole truth about which members exist; the table adds only the time of each status (`since`) and the
-  memory of earlier members.
-- A member with status `left` that vanishes from the reply was reaped, and the table forgets it. The agent may have lost
-  any other member that vanishes, because an agent that has just restarted lists only itself: the member becomes
-  `unseen` for as long as its server is served, and `since` of a failed member stays. A leaving or left member whose
-  server is still served keeps its status.
-- Servers that HAProxy already runs when the daemon starts are inherited as `unseen`. The first reply that lists them
-  makes them members, which is no change to report.
-"""
+"""The member table, and the lookups in it: balancers, and the services that a member matches."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from ipaddress import IPv4Address
+from operator import itemgetter
+from typing import Generic, Protocol, TypeVar
 
 from rosterd.escaping import shown_name
 from rosterd.members.validation import NO_RULES, TaggedService, TagRules, parse_member, parse_status
-from rosterd.model import Address, Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
+from rosterd.model import (
+    Address,
+    Balancer,
+    Balancers,
+    Change,
+    Entry,
+    Member,
+    MemberRecord,
+    Quarantined,
+    Status,
+    Transition,
+)
 from rosterd.model.layered import changed_keys, with_changes
+
+# The member table: the agent's replies, accumulated over time.
+#
+# Pure. `advance` takes the table, the newest reply and the time, and returns the next table and the changes. Rules:
+#
+# - The reply is the whole truth about which members exist; the table adds only the time of each status (`since`) and
+# the
+#   memory of earlier members.
+# - A member with status `left` that vanishes from the reply was reaped, and the table forgets it. The agent may have
+# lost
+#   any other member that vanishes, because an agent that has just restarted lists only itself: the member becomes
+#   `unseen` for as long as its server is served, and `since` of a failed member stays. A leaving or left member whose
+#   server is still served keeps its status.
+# - Servers that HAProxy already runs when the daemon starts are inherited as `unseen`. The first reply that lists them
+#   makes them members, which is no change to report.
 
 _ARRIVAL = {
     Status.ALIVE: Transition.JOINED,
@@ -277,3 +295,85 @@ def _from_to(before: str | None, after: str | None) -> str:
     if before is None:
         return f"set to {after}"
     return f"removed (was {before})" if after is None else f"{before} to {after}"
+
+
+# The balancers among the members, for templates that name them, such as in a `peers` section.
+#
+# Rules:
+#
+# - A balancer is a member with the tag `role=balancer`; the one at the address of the local agent is this one.
+# - A balancer that failed stays, since it usually comes back; one that left goes.
+# - Each name stands once, that of this balancer included: of several members, an alive one and then the newest counts.
+
+ROLE = "balancer"
+
+UNKNOWN = Balancers(Balancer("localhost", IPv4Address("127.0.0.1")), ())
+"""The balancers before the agent has named this one."""
+
+
+def balancers_of(table: Table, own: Address | None) -> Balancers:
+    """Return the balancers of the table; `own` is the address of the local agent's member, None if it is not known."""
+    members = [
+        (entry.status is Status.ALIVE, entry.since, entry.name, Balancer(entry.node, entry.subject.address))
+        for entry in table.entries.values()
+        if isinstance(entry.subject, Member)
+        and entry.subject.role == ROLE
+        and entry.status not in (Status.LEAVING, Status.LEFT)
+    ]
+    found = {balancer.name: balancer for *_, balancer in sorted(members, key=lambda member: member[:3])}
+    this = next((each for each in found.values() if each.address == own), UNKNOWN.this)
+    return Balancers(this, tuple(each for _, each in sorted(found.items()) if each is not this))
+
+
+def lost_balancers(records: Iterable[MemberRecord]) -> list[MemberRecord]:
+    """Return the balancers whose agent has failed, and has not restarted under another name.
+
+    Their HAProxy may still serve, with the servers that it had.
+    """
+    balancers = [record for record in records if record.tags.get(b"role") == ROLE.encode()]
+    alive = [record for record in balancers if record.status == b"alive"]
+    nodes, endpoints = {_node(each) for each in alive}, {(each.address, each.port) for each in alive}
+    failed = (record for record in balancers if record.status == b"failed")
+    lost = (each for each in failed if _node(each) not in nodes and (each.address, each.port) not in endpoints)
+    return list({_node(each): each for each in lost}.values())
+
+
+def _node(record: MemberRecord) -> bytes:
+    return record.tags.get(b"node") or record.name
+
+
+class _Matched(Protocol):
+    @property
+    def match(self) -> Mapping[str, str]:
+        """The tags that a member must have to serve; at least one."""
+
+    def matches(self, tags: Mapping[str, str]) -> bool:
+        """Return whether a member with these tags serves in the service."""
+
+
+S = TypeVar("S", bound=_Matched)
+
+
+class Matching(Generic[S]):
+    """Services by their tags.
+
+    Each service is found by that one of its tags which the fewest services share. So a member among a thousand services
+    is compared with those few that have one of its tags.
+    """
+
+    def __init__(self, services: Iterable[S]) -> None:
+        """Find among these services."""
+        self.services = tuple(services)
+        self._by_tag: dict[tuple[str, str], list[tuple[int, S]]] = {}
+        sharing = Counter(tag for service in self.services for tag in service.match.items())
+        for number, service in enumerate(self.services):
+            rarest = min(service.match.items(), key=sharing.__getitem__)
+            self._by_tag.setdefault(rarest, []).append((number, service))
+
+    def services_of(self, tags: Mapping[str, str]) -> tuple[S, ...]:
+        """Return the services in which a member with these tags serves, in their order."""
+        by_tag = self._by_tag
+        found = [each for tag in tags.items() if tag in by_tag for each in by_tag[tag] if each[1].matches(tags)]
+        if len(found) > 1:
+            found.sort(key=itemgetter(0))
+        return tuple(service for _, service in found)

@@ -10,7 +10,6 @@ The parts, along the flow: `member` (Serf's members), `server` (servers to confi
 import the names from this package.
 """
 
-from rosterd.model.desired import Desired
 from rosterd.model.member import (
     Address,
     AdminState,
@@ -52,8 +51,18 @@ from rosterd.model.plan import (
     Wait,
 )
 from rosterd.model.running import AgentCheck, Running, RunningServer
-from rosterd.model.server import Backend, Server, ServerKey
-from rosterd.model.text import BackendSections, Contents, FrameLine, LineChange, Options, ServerText
+from rosterd.model.server import (
+    Backend,
+    BackendSections,
+    Desired,
+    FrameLine,
+    LineChange,
+    Options,
+    ParsedConfig,
+    Server,
+    ServerKey,
+    ServerText,
+)
 
 __all__ = [
     "Action",
@@ -67,7 +76,6 @@ __all__ = [
     "Balancer",
     "Balancers",
     "Change",
-    "Contents",
     "CutSessions",
     "Desired",
     "DisableAgent",
@@ -83,6 +91,7 @@ __all__ = [
     "MemberRecord",
     "Nothing",
     "Options",
+    "ParsedConfig",
     "Plan",
     "Quarantined",
     "Reason",

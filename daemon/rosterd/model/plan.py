@@ -7,8 +7,7 @@ from enum import Enum
 from typing import Literal, TypeAlias
 
 from rosterd.model.member import Address, AdminState
-from rosterd.model.server import Server
-from rosterd.model.text import LineChange
+from rosterd.model.server import LineChange, Server
 
 
 class ReasonKind(Enum):

@@ -1,4 +1,4 @@
-"""The observed state: the servers that HAProxy reports to run."""
+"""The observed state: the servers that HAProxy reports, and its counters across a reload."""
 
 from __future__ import annotations
 
@@ -133,3 +133,12 @@ class Running:
                 gone.setdefault(service, []).append(name)
         backends = {service: with_changes(self.backends[service], {}, names) for service, names in gone.items()}
         return replace(self, backends={**self.backends, **backends})
+
+
+def was_reset(before: int, after: int) -> bool:
+    """True if a counter was reset to zero between two readings.
+
+    A counter that HAProxy keeps over a reload (`proxy.keep_counters`) may be a little lower afterwards: it lacks the
+    requests during the reload.
+    """
+    return after < before / 2

@@ -1,9 +1,9 @@
-"""Servers of the desired state."""
+"""The desired state: servers, and the parsed configuration that they are part of."""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from operator import attrgetter
@@ -90,3 +90,131 @@ class Backend:
         """Give a backend what it would otherwise compute from all of its servers."""
         vars(backend)["by_name"] = by_name
         return backend
+
+
+Options = tuple[str, ...]
+"""The options of a server besides name, address, port, id, weight and state, with those of `default-server` lines."""
+
+
+@dataclass(frozen=True, slots=True)
+class FrameLine:
+    """A line other than a member's server line, with its section (`backend shop`); its blanks are normalised."""
+
+    section: str
+    line: str
+
+
+@dataclass(frozen=True, slots=True)
+class BackendSections:
+    """The backends that HAProxy can also make and remove at run time, and the `defaults` sections that only they use.
+
+    `names` has the `defaults` section of each of these backends, `bases` the lines of those sections. `headings` are
+    the first lines of all these sections in the text.
+    """
+
+    names: Mapping[str, str] = field(default_factory=dict)
+    bases: Mapping[str, Options] = field(default_factory=dict)
+    headings: frozenset[str] = frozenset()
+
+    def base_of(self, name: str) -> Options | None:
+        """Return the lines of a backend's `defaults` section; None if other sections use it too."""
+        return self.bases.get(self.names[name])
+
+
+@dataclass(frozen=True, slots=True)
+class ParsedConfig:
+    """A configuration text, parsed into parts.
+
+    `frame` has all lines but the server lines of members, without comments. `options` are those of the members'
+    servers. `template_servers` are the template's own servers in the services' sections, with the id of their line.
+    `structure` is the digest in the text, empty if it has none. `hosts` is the map from host
+    names to services that belongs to the text. `backends` are those of its backends that need no reload.
+    """
+
+    structure: str
+    frame: tuple[FrameLine, ...]
+    options: Mapping[ServerKey, Options]
+    template_servers: Mapping[ServerKey, int | None]
+    hosts: Mapping[str, str] = field(default_factory=dict)
+    backends: BackendSections = field(default_factory=BackendSections)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ServerText:
+    """A configuration text whose server lines are apart, so that one of thousands is replaced without a new text.
+
+    `lines` are those of each service, in the order of the text; `frame` is the text before, between and after them.
+    """
+
+    frame: tuple[str, ...]
+    lines: Mapping[str, tuple[str, ...]]
+
+    def __str__(self) -> str:
+        """Return the text."""
+        first, *rest = self.frame
+        return first + "".join("".join((*lines, text)) for lines, text in zip(self.lines.values(), rest, strict=True))
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the texts; those of the same parts are not put together for that."""
+        if isinstance(other, ServerText) and (self.frame, self.lines) == (other.frame, other.lines):
+            return True
+        return str(self) == str(other) if isinstance(other, str | ServerText) else NotImplemented
+
+    __hash__ = None  # type: ignore[assignment]
+
+
+@dataclass(frozen=True, slots=True)
+class LineChange:
+    """A line that only one of two texts has; `is_added` is true if that is the new text."""
+
+    is_added: bool
+    section: str
+    line: str
+
+
+@dataclass(frozen=True)
+class Desired:
+    """The state that HAProxy should run.
+
+    `structure` is a digest of everything that is not a member's server line: two texts with equal digests differ in
+    members' servers at most. `written` is the whole configuration, each server with all its options. `contents` is the
+    parsed text; None if only servers are compared. `excerpt` has the sections of the servers that differ from the state
+    before, with only their lines. The `forced` servers take traffic whatever their health checks say.
+    """
+
+    structure: str
+    backends: tuple[Backend, ...]
+    written: str | ServerText
+    contents: ParsedConfig | None = None
+    excerpt: str = field(default="", compare=False, repr=False)
+    forced: frozenset[ServerKey] = frozenset()
+
+    @cached_property
+    def text(self) -> str:
+        """The configuration as one text, which takes a while among thousands of servers."""
+        return str(self.written)
+
+    def has_text_of(self, other: Desired) -> bool:
+        """Return whether both have the same text; texts are compared only where structure and servers are the same."""
+        is_alike = (self.structure, self.backends) == (other.structure, other.backends)
+        return is_alike and (self.written is other.written or self.text == other.text)
+
+    def with_shares(self, backends: tuple[Backend, ...], forced: frozenset[ServerKey] = frozenset()) -> Desired:
+        """Return the state with other weights of the same servers; the text keeps those that HAProxy starts with."""
+        if forced == self.forced and all(one is other for one, other in zip(self.backends, backends, strict=True)):
+            return self
+        found = replace(self, backends=backends, forced=forced)
+        vars(found).update({name: vars(self)[name] for name in ("text", "omitted") if name in vars(self)})
+        return found
+
+    @property
+    def keys(self) -> Iterator[ServerKey]:
+        """The desired servers, in order."""
+        return ((backend.service, server.name) for backend in self.backends for server in backend.servers)
+
+    @cached_property
+    def omitted(self) -> tuple[ServerKey, ...]:
+        """The desired servers for which the text has no line."""
+        if self.contents is None:
+            return ()
+        return tuple(key for key in self.keys if key not in self.contents.options)

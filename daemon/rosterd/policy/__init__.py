@@ -45,15 +45,18 @@ members that served there), `minimum` (servers that stay because too few others 
 services. `incremental` passes only those members that a change concerns; `others` says what the rules know of the rest.
 """
 
-from rosterd.policy.admission import Damped
-from rosterd.policy.conflicts import Displaced
 from rosterd.policy.decision import NO_DECISION, Decision, decide
-from rosterd.policy.endpoint_history import Lines
 from rosterd.policy.hold import Held, end_of
-from rosterd.policy.ids import LARGEST_ID
-from rosterd.policy.inputs import Own, TemplateServers, View, answer_of, answers_in, inherited_lines
-from rosterd.policy.max_servers import Full
-from rosterd.policy.networks import Barred
+from rosterd.policy.inputs import (
+    Own,
+    PolicyInput,
+    ServersByBackend,
+    TemplateServers,
+    answer_of,
+    answers_in,
+    inherited_lines,
+)
+from rosterd.policy.rules import LARGEST_ID, Barred, Damped, Displaced, Full
 
 __all__ = [
     "LARGEST_ID",
@@ -64,10 +67,10 @@ __all__ = [
     "Displaced",
     "Full",
     "Held",
-    "Lines",
     "Own",
+    "PolicyInput",
+    "ServersByBackend",
     "TemplateServers",
-    "View",
     "answer_of",
     "answers_in",
     "decide",

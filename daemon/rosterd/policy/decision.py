@@ -1,28 +1,43 @@
-"""The decision: which servers each service should have. Combines the rules of all other parts of the policy."""
+"""The decision: which servers each service should have."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
 
 from rosterd.members.table import Table
 from rosterd.model import Backend, Quarantined, ServerKey, Status
-from rosterd.policy.admission import Damped
-from rosterd.policy.candidate import matching_members
-from rosterd.policy.conflicts import Displaced
-from rosterd.policy.endpoint_history import Lines
-from rosterd.policy.guard import isolation
-from rosterd.policy.hold import DRAINED, Held, next_end
-from rosterd.policy.inputs import View
-from rosterd.policy.max_servers import Full
-from rosterd.policy.networks import Barred
-from rosterd.policy.ports import Ports
-from rosterd.policy.rules import Lineup, Rules, reasons_in
-from rosterd.policy.taken import Taken
-from rosterd.policy.tracking import untracked
+from rosterd.policy.candidates import Ports, Taken, matching_members
+from rosterd.policy.hold import DRAINED, Held, isolation, next_end
+from rosterd.policy.inputs import PolicyInput, ServersByBackend
+from rosterd.policy.rules import Barred, Damped, Displaced, Full, Lineup, Rules, reasons_in
 from rosterd.settings import PolicySettings, ServiceSettings
+
+# Tracking: servers that have the health of the same member's server in another service (`track` in the template).
+#
+# HAProxy refuses a text in which a server tracks one that the text lacks. A service that tracks another one therefore
+# has
+# only members that the other one has: a single server more would keep every later change out.
+
+
+def untracked(backends: Iterable[Backend], tracked_services: Mapping[str, str]) -> Iterator[ServerKey]:
+    """Yield the servers that would track a server which its service lacks.
+
+    `tracked_services` has the tracked service of each service that tracks one, which may track a third one itself.
+    """
+    if not tracked_services:
+        return
+    names = {backend.service: {server.name for server in backend.servers} for backend in backends}
+    is_stable = False
+    while not is_stable:
+        is_stable = True
+        for service, tracked in tracked_services.items():
+            for name in sorted(names.get(service, set()) - names.get(tracked, set())):
+                names[service].remove(name)
+                is_stable = False
+                yield service, name
 
 
 @dataclass(frozen=True)
@@ -45,7 +60,7 @@ class Decision:
     review_at: float | None
 
     @cached_property
-    def lines(self) -> Lines:
+    def lines(self) -> ServersByBackend:
         """The decided server lines, as the next decision's `View.served`."""
         return {backend.service: backend.by_name for backend in self.backends}
 
@@ -80,7 +95,7 @@ NO_DECISION: Final = Decision((), (), (), (), (), (), (), guard="", guard_overri
 
 
 def decide(
-    table: Table, services: Iterable[ServiceSettings], view: View, limits: PolicySettings, now: float
+    table: Table, services: Iterable[ServiceSettings], view: PolicyInput, limits: PolicySettings, now: float
 ) -> Decision:
     """Return the decision for all services."""
     ports = Ports(services)
@@ -127,7 +142,7 @@ def _without_untracked(decision: Decision, rules: Rules) -> Decision:
     )
 
 
-def _barred_by_tracking(key: ServerKey, view: View) -> Barred:
+def _barred_by_tracking(key: ServerKey, view: PolicyInput) -> Barred:
     service, name = key
     tracked = f"{view.tracked_services[service]}/{name}"
     return Barred(service, name, f"the template has it track {tracked}, which is not served")

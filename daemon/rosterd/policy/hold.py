@@ -1,18 +1,22 @@
-"""Holds: servers that keep their line although their member is not alive, or no longer parses.
-
-Each kind of hold has its own time. A server without such a time, or after it, is a spare: `minimum.py` decides which
-spares stay.
-"""
+"""Holds and the isolation guard: when a server stays although its member is not alive."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Protocol
 
-from rosterd.model import Entry
-from rosterd.policy.inputs import View
+from rosterd.members.table import Table
+from rosterd.model import Entry, Status
+from rosterd.model.layered import plain
+from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import PolicySettings
+
+# Holds: servers that keep their line although their member is not alive, or no longer parses.
+#
+# Each kind of hold has its own time. A server without such a time, or after it, is a spare: `minimum.py` decides which
+# spares stay.
 
 QUARANTINED = "quarantined"
 """The member is alive and does not parse."""
@@ -51,7 +55,7 @@ class Holding:
     """The rules of holds for one service at one moment."""
 
     service: str
-    view: View
+    view: PolicyInput
     limits: PolicySettings
     now: float
     guarded: bool
@@ -113,3 +117,45 @@ def next_end(held: Iterable[Held], damped: Iterable[Waiting], limits: PolicySett
     usual = (limits.hold_s, limits.max_hold_s)
     ends = [hold.since + span for hold in held for span in spans.get(hold.why, usual)]
     return min((end for end in (*ends, *(each.until for each in damped)) if end > now), default=None)
+
+
+_AWAY = (Status.FAILED, Status.UNSEEN)
+"""A tuple, because it is compared thousands of times, and the hash of an enum is slow."""
+
+
+def isolation(
+    table: Table, view: PolicyInput, limits: PolicySettings, suspects: Mapping[str, Iterable[str]] | None = None
+) -> str:
+    """Return why this balancer is probably cut off; empty if nothing indicates that.
+
+    `suspects` are the servers that may be failed or unseen, by service; None means all of them.
+    """
+    if view.health_score >= limits.guard_health_score:
+        return f"the local agent's health score is {view.health_score}"
+    away = _away(table, view, view.served if suspects is None else suspects)
+    if any(away.values()) and not view.agent_answers:
+        return "the local agent does not answer"
+    for service, number in away.items():
+        if number >= 2 and _are_many(number, service, view, limits.guard_failed_ratio):
+            total = view.count_for_guard(service, view.served[service])
+            return f"{number} of {total} servers of {service} are failed or unseen"
+    return ""
+
+
+def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
+    """Return how many servers of each service are failed or unseen, and count."""
+    entries, found = plain(table.entries), dict[str, int]()
+    for service, lines in view.served.items():
+        if service in suspects:
+            served = plain(lines)
+            names = [name for name in suspects[service] if name in served and name in entries]
+            found[service] = view.count_for_guard(service, [name for name in names if entries[name].status in _AWAY])
+    return found
+
+
+def _are_many(number: int, service: str, view: PolicyInput, most: float) -> bool:
+    """Return whether so many servers are more than the ratio `most` of a service."""
+    lines = view.served[service]
+    # Among thousands, the first ones are usually enough to know that there are enough others.
+    first = islice(lines, int(number / most) + 1) if most else lines
+    return all(number > most * view.count_for_guard(service, names) for names in (first, lines))

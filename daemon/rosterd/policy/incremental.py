@@ -21,16 +21,11 @@ from itertools import chain
 from rosterd.members.table import Table, alive_address, changed_names
 from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy.admission import Damped
+from rosterd.policy.candidates import Others, OthersConcerned, Ports, Taken
 from rosterd.policy.decision import Decision
-from rosterd.policy.guard import isolation
-from rosterd.policy.hold import Held, next_end
-from rosterd.policy.inputs import View
-from rosterd.policy.max_servers import Full
-from rosterd.policy.others import Others, OthersConcerned
-from rosterd.policy.ports import Ports
-from rosterd.policy.rules import Lineup, Rules, reasons_in
-from rosterd.policy.taken import Taken
+from rosterd.policy.hold import Held, isolation, next_end
+from rosterd.policy.inputs import PolicyInput
+from rosterd.policy.rules import Damped, Full, Lineup, Rules, reasons_in
 from rosterd.settings import PolicySettings, ServiceSettings
 
 
@@ -39,12 +34,12 @@ class Past:
     """A decision with the members and the view that it was made from."""
 
     table: Table
-    view: View
+    view: PolicyInput
     decision: Decision
 
 
 def decide_changes(
-    past: Past, table: Table, ports: Ports, view: View, limits: PolicySettings, now: float
+    past: Past, table: Table, ports: Ports, view: PolicyInput, limits: PolicySettings, now: float
 ) -> Decision | None:
     """Return the decision for all services, or None if `decide` has to make it.
 
@@ -91,7 +86,7 @@ def decide_changes(
     ).following(past.decision, taken)
 
 
-def _has_same_basis(past: Past, view: View) -> bool:
+def _has_same_basis(past: Past, view: PolicyInput) -> bool:
     """Return whether the view is one that follows the past decision, and no rule for all servers has changed."""
     before = past.view
     return (
@@ -115,7 +110,7 @@ def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping
     return {each: decision.holds.get(each, {}).keys() | concerned.get(each, set()) for each in services}
 
 
-def _special(past: Past, view: View) -> Iterator[ServerKey]:
+def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
     """Yield the servers that a rule treats in a special way, apart from those whose hold has a time."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
@@ -135,7 +130,9 @@ def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[Ser
             yield hold.service, hold.name
 
 
-def _ended_holds(past: Past, view: View, changed: Iterable[str], now: float, *, guarded: bool) -> Iterable[ServerKey]:
+def _ended_holds(
+    past: Past, view: PolicyInput, changed: Iterable[str], now: float, *, guarded: bool
+) -> Iterable[ServerKey]:
     """Return the held servers whose hold may be over, or another one."""
     decision, before = past.decision, past.view
     is_same_time = decision.review_at is None or now < decision.review_at
@@ -165,7 +162,7 @@ def _held_after(past: Decision, concerned: Mapping[str, set[str]], new: tuple[He
     return tuple(sorted([*held, *new], key=lambda hold: (place[hold.service], hold.name)))
 
 
-def _matches(past: Past, table: Table, ports: Ports, view: View, changed: Iterable[str]) -> Iterator[ServerKey]:
+def _matches(past: Past, table: Table, ports: Ports, view: PolicyInput, changed: Iterable[str]) -> Iterator[ServerKey]:
     """Yield the members that have changed or flap, with each service that their tags match, before or after."""
     names = {*changed}.union(
         *(each for seen in (past.view, view) for each in (seen.damped_until, seen.strictly_damped_until))
@@ -194,7 +191,7 @@ def _lineup(
     return rules.lineup(service, names, Others.beside(frozenset(names), backend, taken, rules.view, enough))
 
 
-def _stays_full(full: Full, names: set[str], backend: Backend, lineup: Lineup, view: View) -> bool:
+def _stays_full(full: Full, names: set[str], backend: Backend, lineup: Lineup, view: PolicyInput) -> bool:
     """Return whether a service certainly keeps its servers, each at its place, and leaves out the same members."""
     served, service = backend.by_name, backend.service
     return (

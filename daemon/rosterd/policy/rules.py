@@ -1,24 +1,436 @@
-"""The rules of one service, one after the other: from members to server lines, and why others have none. Pure."""
+"""The rules that turn a service's candidates into servers or exclusions."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from hashlib import blake2b
+from typing import Final
 
 from rosterd.members.table import Table
-from rosterd.model import AdminState, Server, ServerKey
-from rosterd.policy.admission import Damped, admitted
-from rosterd.policy.candidate import candidates
-from rosterd.policy.conflicts import Displaced, one_per_endpoint, without_replaced
-from rosterd.policy.hold import Held, Holding
-from rosterd.policy.ids import with_ids
-from rosterd.policy.inputs import View
-from rosterd.policy.max_servers import Full, Maximum
-from rosterd.policy.minimum import Minimum
-from rosterd.policy.networks import Barred, split_barred
-from rosterd.policy.others import NO_OTHERS, Others
-from rosterd.policy.ports import Ports
+from rosterd.members.validation import effective_address
+from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status
+from rosterd.policy.candidates import NO_OTHERS, Candidate, Others, OthersConcerned, Ports, candidates, endpoint_of
+from rosterd.policy.hold import LEFT, OVERDUE, Held, Holding
+from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.settings import PolicySettings, ServiceSettings
+
+# Admission: a member that flaps is damped for as long as `flap_damping.py` computes.
+#
+# A damped member without a server in the service gets none. A damped member with a server keeps that line: the member
+# can
+# take it out of the traffic but not back in, and cannot move it, until the damping ends. If no other server would
+# serve,
+# the member is admitted, unless it is damped strictly.
+
+
+@dataclass(frozen=True, slots=True)
+class Damped:
+    """A server that is not served, or not as its tags say, until a time, because its member flaps."""
+
+    service: str
+    name: str
+    until: float
+
+
+def admitted(
+    service: str, wanted: list[Candidate], served: Mapping[str, Server], view: PolicyInput, others: Others = NO_OTHERS
+) -> tuple[list[Candidate], list[Damped]]:
+    """Return the candidates that are admitted, and the damped ones. A member that flaps is better than no server."""
+    inside: list[Candidate] = []
+    outside: list[Candidate] = []
+    for each in wanted:
+        if each.hold is not None or each.server.name not in view.damped_until:
+            inside.append(each)
+        elif kept := _kept(each.server, served.get(each.server.name)):
+            inside.append(each if kept == each.server else replace(each, server=kept))
+        else:
+            outside.append(each)
+    keys = [(service, each.server.name) for each in inside if each.server.weight > 0]
+    ends = view.damped_until
+    if not others.may_answer and not any(view.answering.get(key, True) and key not in view.by_hand for key in keys):
+        ends = {**view.damped_until, **view.strictly_damped_until}
+        inside += (each for each in outside if each.server.name not in view.strictly_damped_until)
+    lines = {each.server.name: each.server for each in inside}
+    damped = [each.server.name for each in wanted if lines.get(each.server.name) != each.server]
+    return inside, [Damped(service, name, ends[name]) for name in damped]
+
+
+def _kept(server: Server, line: Server | None) -> Server | None:
+    """Return the server that a damped member keeps; None if it has no line, or would move."""
+    if line is None or line.endpoint != server.endpoint:
+        return None
+    if line.weight == 0:
+        return line
+    return replace(server, weight=line.weight) if server.weight > 0 else server
+
+
+@dataclass(frozen=True, slots=True)
+class Barred:
+    """A server that is not served because of its address and port, its name, or the server that it would track."""
+
+    service: str
+    name: str
+    reason: str
+
+
+def split_barred(
+    service: str, wanted: Iterable[Candidate], view: PolicyInput, limits: PolicySettings
+) -> tuple[list[Candidate], list[Barred]]:
+    """Return the candidates that may be served, and the barred servers with the reasons."""
+    rules = _Rules.of(service, view, limits)
+    allowed: list[Candidate] = []
+    barred: list[Barred] = []
+    for candidate in wanted:
+        if reason := rules.bar_reason(candidate.server):
+            barred.append(Barred(service, candidate.server.name, reason))
+        else:
+            allowed.append(candidate)
+    return allowed, barred
+
+
+@dataclass(frozen=True, slots=True)
+class _Rules:
+    """The rules for the servers of one service.
+
+    There may be thousands of servers, and Python hashes and compares addresses slowly. So the numbers of addresses are
+    looked up first, and `networks` has version, first number and mask.
+    """
+
+    own: Own
+    own_numbers: frozenset[int]
+    own_ports: frozenset[int]
+    names_of_template: Container[str]
+    allowed_ports: Container[int]
+    networks: tuple[tuple[int, int, int], ...]
+
+    @classmethod
+    def of(cls, service: str, view: PolicyInput, limits: PolicySettings) -> _Rules:
+        return cls(
+            own=view.own,
+            own_numbers=frozenset(map(int, view.own.addresses)),
+            own_ports=frozenset(port for _, port in view.own.binds),
+            names_of_template=view.template_servers.get(service, {}),
+            allowed_ports=limits.own_ports,
+            networks=tuple(
+                (network.version, int(network.network_address), int(network.netmask)) for network in limits.networks
+            ),
+        )
+
+    def bar_reason(self, server: Server) -> str:
+        """Return why this server may not be served under its name or at its address; empty if it may."""
+        if server.name in self.names_of_template:
+            return "the template has a server of its own by this name: rename one of the two"
+        address, port = server.address, server.port
+        target = effective_address(address)
+        if port in self.own_ports and (target, port) in self.own:
+            return f"{_shown(address)} port {port} is the balancer's own"
+        # An IPv6 address with the number of an IPv4 address contains that one, which is its target then.
+        if int(target) in self.own_numbers and not target.is_loopback and port not in self.allowed_ports:
+            return f"{_shown(address)} is this machine's own address: policy.own_ports does not name port {port}"
+        if not self.networks:
+            is_local = target.is_loopback
+            return f"address {_shown(address)} is loopback, which policy.networks does not name" if is_local else ""
+        version, number = address.version, int(address)
+        if any(version == each and number & mask == first for each, first, mask in self.networks):
+            return ""
+        return f"address {address} is in none of policy.networks"
+
+
+def _shown(address: Address) -> str:
+    target = effective_address(address)
+    return f"{address}" if target == address else f"{address}, which leads to {target},"
+
+
+# Conflicts: one address and port is served once in a service, in whichever notation members give the address.
+#
+# If several members claim it, these rules decide, in this order: a server that takes traffic before one that does not;
+# an
+# alive member before a held one; the member that served there earliest (`endpoint_history.py`); the member that has it
+# now; the first name.
+#
+# Across services, a reused address decides: the server of a member that is gone must not lead to another application.
+
+NEVER_SERVED: Final = 2**31
+"""Rank of a server in a place in which it never served: after all servers that did."""
+
+
+@dataclass(frozen=True, slots=True)
+class Displaced:
+    """A server that is not served because `by` has its address and port."""
+
+    service: str
+    name: str
+    by: str
+
+
+def one_per_endpoint(
+    service: str,
+    wanted: Sequence[Candidate],
+    served: Mapping[str, Server],
+    history: EndpointUses,
+    others: Others = NO_OTHERS,
+) -> tuple[list[Candidate], list[Displaced]]:
+    """Return the candidates that serve, ordered by name, and those whose address and port another server has.
+
+    A spare that loses its place is not reported: it would have been removed anyway. Raises `OthersConcerned` if one of
+    the others is at the same place.
+    """
+    if others.number and any(others.have_place_of(each.server) for each in wanted):
+        raise OthersConcerned
+    if have_unique_endpoints([each.server for each in wanted]):
+        return sorted(wanted, key=_name), []
+    returning = {
+        _place(candidate.server)
+        for candidate in wanted
+        if candidate.hold is None
+        and candidate.server.weight > 0
+        and _rank_in_history(service, candidate.server, history) < NEVER_SERVED
+    }
+
+    def rank(candidate: Candidate) -> tuple[bool, bool, bool, int, bool, str]:
+        server = candidate.server
+        line = served.get(server.name)
+        holds_it = line is not None and line.endpoint == server.endpoint
+        earlier = _rank_in_history(service, server, history)
+        # A server without traffic displaces none with traffic. The first server of a place keeps it while it drains,
+        # so that its address does not serve again under another name, unless an earlier server of the place is back.
+        yields = server.weight == 0 and not (holds_it and earlier == 0 and _place(server) not in returning)
+        return candidate.is_spare, yields, candidate.hold is not None, earlier, not holds_it, server.name
+
+    owners: dict[tuple[Address, int], str] = {}
+    winners: list[Candidate] = []
+    losers: list[Displaced] = []
+    for candidate in sorted(wanted, key=rank):
+        name = candidate.server.name
+        owner = owners.setdefault(_place(candidate.server), name)
+        if owner == name:
+            winners.append(candidate)
+        elif not candidate.is_spare:
+            losers.append(Displaced(service, name, owner))
+    return sorted(winners, key=_name), losers
+
+
+def without_replaced(
+    service: ServiceSettings, wanted: Iterable[Candidate], table: Table, ports: Ports
+) -> tuple[list[Candidate], list[Displaced]]:
+    """Return the candidates without those whose address has passed to a member that does not serve there."""
+    kept, losers = list[Candidate](), list[Displaced]()
+    for candidate in wanted:
+        server = candidate.server
+        neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != server.name)
+        old = table.entries[server.name]
+        successor = min((new.name for new in neighbours if _replaces(new, old, service, server, ports)), default=None)
+        if successor is None:
+            kept.append(candidate)
+        else:
+            losers.append(Displaced(service.name, server.name, successor))
+    return kept, losers
+
+
+def _replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, ports: Ports) -> bool:
+    """Return whether an alive member shows that the old member's application is no longer behind this server."""
+    member, is_gone = new.subject, old.status is not Status.ALIVE
+    # Two agents cannot share a gossip port, so the later one proves what Serf takes seconds to find out.
+    is_later = is_gone or new.since > old.since
+    has_its_agent = is_later and bool(new.record and old.record and new.record.port == old.record.port)
+    if not isinstance(member, Member) or not (is_gone or has_its_agent):
+        return False
+    claims = {each.name: ports.port_of(member, each) for each in ports.matching.services_of(member.tags)}
+    if claims.get(service.name) == server.port:
+        return False  # `one_per_endpoint` decides between the two
+    return (is_gone and server.port in claims.values()) or (has_its_agent and service.name not in claims)
+
+
+def have_unique_endpoints(servers: Collection[Server]) -> bool:
+    """Return whether no two servers have the same address and port."""
+    return len(set(map(endpoint_of, servers))) == len(servers)
+
+
+def _name(candidate: Candidate) -> str:
+    return candidate.server.name
+
+
+def _place(server: Server) -> tuple[Address, int]:
+    """Return the address that requests to the server really reach, with its port."""
+    return effective_address(server.address), server.port
+
+
+def _rank_in_history(service: str, server: Server, history: EndpointUses) -> int:
+    """Return how many other members served in the server's place before it did."""
+    names = [use.name for use in history.get((service, server.address, server.port), ())]
+    return names.index(server.name) if server.name in names else NEVER_SERVED
+
+
+# The maximum of servers: a service has at most `max_servers`, so that no number of members overloads the balancer.
+#
+# If there are more candidates, those that served first stay, in this order: a configured server, unless its check fails
+# and never passed; a server that returns to a place where a server answered before; a configured server whose check
+# fails
+# and never passed; new servers, the longest-known member first.
+
+_NEW: Final = 3
+"""Rank of a server that has never served."""
+
+
+@dataclass(frozen=True, slots=True)
+class Full:
+    """A service with more candidates than `max_servers`; `left_out` are the names of those that are not served."""
+
+    service: str
+    max_servers: int
+    left_out: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Maximum:
+    """The maximum of one service, with its present lines and its members.
+
+    `others` are its servers besides the candidates.
+    """
+
+    service: str
+    max_servers: int
+    served: Mapping[str, Server]
+    entries: Mapping[str, Entry]
+    view: PolicyInput
+    others: Others = NO_OTHERS
+
+    def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Full]]:
+        """Return the candidates within the maximum, in their order, and a `Full` if some are left out.
+
+        Raises `OthersConcerned` if one of the others may have to go instead.
+        """
+        free = self.max_servers - self.others.number
+        if len(candidates) <= free:
+            return candidates, []
+        first = sorted(candidates, key=self._rank)
+        inside = {each.server.name for each in first[:free]}
+        if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in first[free:]):
+            raise OthersConcerned  # one of these may precede one of the others
+        left_out = tuple(sorted(each.server.name for each in first[free:]))
+        kept = [each for each in candidates if each.server.name in inside]
+        return kept, [Full(self.service, self.max_servers, left_out)]
+
+    def _rank(self, candidate: Candidate) -> tuple[int, float, str]:
+        name = candidate.server.name
+        return self._rank_of_server(candidate.server), self.entries[name].since, name
+
+    def _rank_of_server(self, server: Server) -> int:
+        if server.name in self.served:
+            return 2 if self.view.has_never_passed(self.service, server.name) else 0
+        return 1 if self._returns(server) else _NEW
+
+    def _returns(self, server: Server) -> bool:
+        history = self.view.history.get((self.service, server.address, server.port), ())
+        return any(self.view.has_answered(self.service, each.name) for each in history)
+
+
+# The minimum of servers: servers that all other rules would remove stay while too few others would serve.
+#
+# - While fewer than `min_servers` others answer, a server whose hold is over is not removed. Of several, those that
+#   answer stay first, then those whose members were alive last.
+# - The server of a member that left keeps its traffic while it answers and no server of a wanted member does. If the
+#   service has no wanted member it is removed: an operator may end a service.
+# - The last one of the servers that their tags drain keeps its traffic while it answers and no other server does,
+# because
+#   one query can drain many nodes. A server that its tag puts into maintenance loses its traffic.
+#
+# Unknown health counts in favour of keeping: as failing for the other servers, as passing for the one in question.
+
+
+@dataclass(frozen=True, slots=True)
+class Minimum:
+    """The minimum of one service. `others` are its servers besides the candidates."""
+
+    service: str
+    min_servers: int
+    view: PolicyInput
+    others: Others = NO_OTHERS
+
+    def without_unneeded_spares(self, candidates: Sequence[Candidate]) -> list[Candidate]:
+        """Return the candidates without the spares that the service does not need; the last drained keeps traffic."""
+        candidates = self._with_last_drained(candidates)
+        needed = self._needed([each for each in candidates if each.is_spare], candidates)
+        return [each for each in candidates if not each.is_spare or each.server.name in needed]
+
+    def _with_last_drained(self, candidates: Sequence[Candidate]) -> Sequence[Candidate]:
+        wanted = (each for each in candidates if not each.is_spare and self._takes_traffic(each))
+        if self.min_servers == 0 or self.others.answering or any(self._answers(each) for each in wanted):
+            return candidates
+        drained = [each for each in candidates if each.as_last and self._is_automatic(each) and not self._is_down(each)]
+        last = min(drained, key=lambda each: (not self._answers(each), each.server.name), default=None)
+        return [each.as_last if each is last and each.as_last else each for each in candidates]
+
+    def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
+        spares = [each for each in spares if self._takes_traffic(each)]
+        wanted = [each for each in candidates if not each.is_spare and self._takes_traffic(each)]
+        answering = self.others.answering + sum(1 for each in wanted if self._answers(each))
+        lacking = max(0, self.min_servers - answering)
+        overdue = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)[:lacking]
+        wanted += overdue
+        needed = list(overdue)
+        has_wanted = self.others.take_traffic or bool(wanted)
+        if self.min_servers > 0 and has_wanted and not (answering or any(self._answers(each) for each in overdue)):
+            needed += [each for each in spares if each.why == LEFT and not self._is_down(each)]
+        return {each.server.name for each in needed}
+
+    def _rank(self, spare: Candidate) -> tuple[bool, float, str]:
+        return self._is_down(spare), -(spare.hold.since if spare.hold else 0.0), spare.server.name
+
+    def _takes_traffic(self, candidate: Candidate) -> bool:
+        return candidate.server.weight > 0 and self._is_automatic(candidate)
+
+    def _is_automatic(self, candidate: Candidate) -> bool:
+        """Return whether no operator has set a state for this server on HAProxy."""
+        return (self.service, candidate.server.name) not in self.view.by_hand
+
+    def _answers(self, candidate: Candidate) -> bool:
+        return self.view.answering.get((self.service, candidate.server.name)) is True
+
+    def _is_down(self, candidate: Candidate) -> bool:
+        return self.view.answering.get((self.service, candidate.server.name)) is False
+
+
+LARGEST_ID = 2**31 - 1
+"""HAProxy keeps a server's id in a signed 32-bit integer."""
+
+
+def with_ids(
+    servers: Iterable[Server],
+    served: Mapping[str, Server],
+    reserved: Container[int] = (),
+    others: Others = NO_OTHERS,
+) -> tuple[Server, ...]:
+    """Return the servers; a new one has an id that depends only on its name and on collisions.
+
+    `reserved` are the ids of the template's servers in the same backend: a server that has one of these gets another.
+    `others` are the members' servers that are not given.
+    """
+    servers = tuple(servers)
+    kept = {server.name for server in servers if server.name in served and served[server.name].id not in reserved}
+    taken = {served[name].id for name in kept}
+
+    def is_free(number: int) -> bool:
+        return number not in taken and number not in reserved and not others.have_id(number)
+
+    numbered: list[Server] = []
+    for server in servers:
+        if server.name in kept:
+            numbered.append(server)
+            continue
+        number = free_id(server.name, is_free)
+        taken.add(number)
+        numbered.append(replace(server, id=number))
+    return tuple(numbered)
+
+
+def free_id(name: str, is_free: Callable[[int], bool]) -> int:
+    """Return the id of a new server with this name."""
+    number = int.from_bytes(blake2b(name.encode(), digest_size=4).digest(), "big") % LARGEST_ID + 1
+    while not is_free(number):
+        number = number % LARGEST_ID + 1
+    return number
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +462,7 @@ class Rules:
     """What the rules of all services look at. While removals are frozen, the decision is `guarded`."""
 
     table: Table
-    view: View
+    view: PolicyInput
     limits: PolicySettings
     now: float
     ports: Ports

@@ -26,9 +26,17 @@ from rosterd.errors import ConfigFileError
 from rosterd.paths import COUNTERS_SUFFIX, HOST_MAP_SUFFIX, SERVER_STATE_SUFFIX
 from rosterd.proxy.config_text.host_map import map_of
 from rosterd.proxy.config_text.state_file import NO_HEALTH
-from rosterd.system.file_stamp import Stamp, stamp_of
-from rosterd.system.regular_file import read_regular
-from rosterd.system.whole_file import Rights, flush, place_beside, put_in_place, rights_of, write_beside
+from rosterd.system.files import (
+    Rights,
+    Stamp,
+    flush,
+    place_beside,
+    put_in_place,
+    read_regular,
+    rights_of,
+    stamp_of,
+    write_beside,
+)
 
 _OF_NEW_FILE = Rights(0o640)
 

@@ -26,11 +26,9 @@ from rosterd.errors import ConfigFileError, ProxyError, ReloadFailed, ReloadPost
 from rosterd.model import Running
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.kept_counters import kept_counters
-from rosterd.proxy.kept_health import LastState, kept_health
+from rosterd.proxy.kept_state import LastState, kept_counters, kept_health
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
-from rosterd.proxy.runtime_api.master import Processes
-from rosterd.proxy.runtime_api.versions import Version
+from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
 from rosterd.system.file_reader import FileReader, FilesHang
 

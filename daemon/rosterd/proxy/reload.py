@@ -35,28 +35,29 @@ from rosterd.errors import (
 from rosterd.model import Running
 from rosterd.proxy.process import (
     ProcessContext,
+    StderrTail,
     continue_stopped,
     has_ended,
     listening_process,
     process_context_of,
+    stderr_tail,
 )
-from rosterd.proxy.runtime_api import replies
+from rosterd.proxy.runtime_api import worker as replies
 from rosterd.proxy.runtime_api.master import (
     RELOAD,
+    RELOAD_ANSWERS_SINCE,
     SHOW_PROC,
     Processes,
     ReloadAnswer,
     ReloadOutcome,
+    Version,
     Worker,
     by_master,
     parse_proc,
     parse_reload,
 )
-from rosterd.proxy.runtime_api.show_servers_state import SHOW_SERVERS
-from rosterd.proxy.runtime_api.versions import RELOAD_ANSWERS_SINCE, Version
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.stderr_tail import StderrTail, stderr_tail
-from rosterd.proxy.worker import parsed
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS
+from rosterd.proxy.socket import HAProxySocket, parsed
 
 _POLL_S = 0.01
 

@@ -1,23 +1,10 @@
-"""HAProxy's runtime API over TCP on loopback: a relay to the runtime unix socket that refuses HTTP.
-
-HAProxy can listen on TCP itself, but then obeys commands in the body of any request that a web page sends there. The
-relay reads the first line of each connection before it connects to HAProxy, and closes the connection if the line is
-no command (`relay_filter.py`). After that it passes bytes on in both directions without parsing them.
-
-Rules:
-
-- An address in use does not end the daemon: an earlier HAProxy may hold it until its next reload. The relay retries.
-- The relay has at most `max_connections`. If a further one arrives, the relay closes the oldest connection that has
-  sent no line; if each has sent one, the one that has been idle for longest. HAProxy itself accepts ten connections
-  (`stats maxconn`), and rosterd needs some of them.
-- The relay closes a connection without a first line after `first_line_within_s`, and a connection whose peer reads
-  nothing after `stalled_after_s`. HAProxy itself closes an idle session (`stats timeout`).
-"""
+"""HAProxy's runtime API over TCP on loopback: a filtering relay to its unix socket."""
 
 from __future__ import annotations
 
 import asyncio
 import os
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,10 +12,51 @@ from pathlib import Path
 import structlog
 
 from rosterd.escaping import escaped
-from rosterd.proxy.relay_filter import MAX_FIRST_LINE, refusal
-from rosterd.telemetry.limits import RateLimit
+from rosterd.telemetry.events import RateLimit
 
 log = structlog.get_logger(__name__)
+
+# The filter of the runtime relay: the first line of a connection must be a command of HAProxy.
+#
+# Pure. HAProxy's runtime API skips lines that it does not know and obeys the lines after them. A web page can therefore
+# send commands in the body of a request, and so can a server that fetches URLs for its clients. The first line shows
+# which protocol such a sender speaks: HTTP has a request line; TLS and the binary protocols start with a byte that no
+# command starts with.
+
+MAX_FIRST_LINE = 16384
+"""Bytes; HAProxy does not accept a longer line either."""
+
+_HTTP_VERSION = re.compile(rb"HTTP/", re.IGNORECASE)
+_REQUEST_LINE = re.compile(rb"\S+\s+(?:/|\*|\w+://)")
+_COMMAND = re.compile(rb"[a-z@;][\x20-\x7e\t]*\s*|[a-z@;].*<<.*", re.DOTALL)
+
+
+def refusal(line: bytes) -> str:
+    """Return why the relay refuses this first line; empty if the relay passes it on."""
+    if len(line) > MAX_FIRST_LINE:
+        return f"the first line is longer than {MAX_FIRST_LINE} bytes"
+    text = line.strip()
+    if _HTTP_VERSION.search(text) or _REQUEST_LINE.match(text):
+        return "the first line is an HTTP request"
+    if not _COMMAND.fullmatch(text):
+        return "the first line does not start like a command of HAProxy"
+    return ""
+
+
+# HAProxy's runtime API over TCP on loopback: a relay to the runtime unix socket that refuses HTTP.
+#
+# HAProxy can listen on TCP itself, but then obeys commands in the body of any request that a web page sends there. The
+# relay reads the first line of each connection before it connects to HAProxy, and closes the connection if the line is
+# no command (`relay_filter.py`). After that it passes bytes on in both directions without parsing them.
+#
+# Rules:
+#
+# - An address in use does not end the daemon: an earlier HAProxy may hold it until its next reload. The relay retries.
+# - The relay has at most `max_connections`. If a further one arrives, the relay closes the oldest connection that has
+#   sent no line; if each has sent one, the one that has been idle for longest. HAProxy itself accepts ten connections
+#   (`stats maxconn`), and rosterd needs some of them.
+# - The relay closes a connection without a first line after `first_line_within_s`, and a connection whose peer reads
+#   nothing after `stalled_after_s`. HAProxy itself closes an idle session (`stats timeout`).
 
 CHUNK = 65536
 MAX_TEXT_LOGGED = 80

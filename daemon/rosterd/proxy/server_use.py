@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from rosterd.errors import ProxyUnreachable
 from rosterd.model import ServerKey
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import by_master
-from rosterd.proxy.runtime_api.old_sessions import SHOW_OLD_WORKER, SHOW_SESSIONS, connections_in, sessions_in
-from rosterd.proxy.runtime_api.show_stat import SHOW_SERVER_STAT, stat_rows
+from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, SHOW_SESSIONS, by_master, connections_in, sessions_in
+from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, stat_rows
 
 MAX_COMMANDS = 50
 """Maximum number of commands in one line to HAProxy."""

@@ -1,13 +1,4 @@
-"""HAProxy's sockets: one connection for each question, with a deadline and a maximum answer.
-
-Rules:
-
-- The caller gets the complete answer or an error, never a part. HAProxy closes the connection after an answer; the
-  master socket does so only after the client has closed its half. A batch ends with a line that makes HAProxy close the
-  connection, and its client closes nothing.
-- The answer is read while the question is still being written: HAProxy stops reading while its answers are not read.
-- Every `OSError` becomes `ProxyUnreachable` with the socket's path.
-"""
+"""HAProxy's sockets: one connection for each request, with a deadline and a size limit."""
 
 from __future__ import annotations
 
@@ -16,11 +7,27 @@ import errno
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import cast
 
 from rosterd.errors import ProxyUnreachable
-from rosterd.proxy.runtime_api.actions import batch, split_replies
+from rosterd.model import Action, Running
+from rosterd.proxy.runtime_api import worker as replies
+from rosterd.proxy.runtime_api.actions import Result, batch, lines_of, result_of, split_replies
+from rosterd.proxy.runtime_api.worker import PartialQuery
+from rosterd.system.event_loop import apart
+
+# HAProxy's sockets: one connection for each question, with a deadline and a maximum answer.
+#
+# Rules:
+#
+# - The caller gets the complete answer or an error, never a part. HAProxy closes the connection after an answer; the
+#   master socket does so only after the client has closed its half. A batch ends with a line that makes HAProxy close
+#   the
+#   connection, and its client closes nothing.
+# - The answer is read while the question is still being written: HAProxy stops reading while its answers are not read.
+# - Every `OSError` becomes `ProxyUnreachable` with the socket's path.
 
 MAX_ANSWER = 64 * 1024 * 1024
 """Bytes; the answer to `show servers state` with 10,000 servers takes a fiftieth of it."""
@@ -157,3 +164,44 @@ def _shown(line: str) -> str:
     # What follows is the content of a file, which may have a key in it.
     shown = line.partition(" <<\n")[0].replace("\n", ";")
     return shown if len(shown) <= 80 else f"{shown[:77]}..."
+
+
+async def carry_out(
+    socket: HAProxySocket, actions: Sequence[Action], then: str = replies.OBSERVE, some: PartialQuery | None = None
+) -> tuple[tuple[Result, ...], Running]:
+    """Have HAProxy carry out actions in order, and return the result of each and the observed state after them.
+
+    `then` is the question for the observed state, as `observation_of` returns it. Where `some` servers are given, the
+    others count as they were.
+
+    Raises `ProxyUnreachable` or `ProxyGarbled`: the caller then does not know which actions were carried out.
+    """
+    lines = [lines_of(action) for action in actions]
+    commands = [line for action_lines in lines for line in action_lines]
+    questions = (some.question if some else then).split(";")
+    answer = await socket.ask_batch([*commands, *questions])
+    answers = iter(answer[: len(commands)])
+    results = tuple(
+        result_of(action, [next(answers) for _ in action_lines])
+        for action, action_lines in zip(actions, lines, strict=True)
+    )
+    text = "".join(f"{reply}\n\n" for reply in answer[len(commands) :])
+    if some is None:
+        return results, await parsed(text)
+    return results, some.running_by(text) or await observe(socket, then)
+
+
+async def observe(socket: HAProxySocket, question: str = replies.OBSERVE, some: PartialQuery | None = None) -> Running:
+    """Return HAProxy's observed state; the question on its runtime socket is one that `observation_of` returns.
+
+    Where `some` servers are given, the others count as they were.
+
+    Raises `ProxyUnreachable` or `ProxyGarbled`.
+    """
+    running = some.running_by(await socket.ask(some.question)) if some else None
+    return running or await parsed(await socket.ask(question))
+
+
+async def parsed(text: str) -> Running:
+    """Return the observed state by the answer to `observation_of`. Raises `ProxyGarbled`."""
+    return await apart(text.count("\n"), partial(replies.parse_observation, text))

@@ -16,10 +16,9 @@ from typing import TypeVar
 
 import structlog
 
-from rosterd.config.blueprint import Blueprint
 from rosterd.config.edits import KEPT
-from rosterd.config.probation import MAX_SHORT_LIVES, MIN_LIFE_S
-from rosterd.config.rollout import Rollout
+from rosterd.config.revision import ConfigRevision
+from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, Rollout
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
@@ -33,12 +32,12 @@ from rosterd.errors import (
     TemplateError,
 )
 from rosterd.model import Reload
-from rosterd.proxy.config_text.config_errors import explain
-from rosterd.reconcile.events.plan_events import added_lines, removed_lines, shown_reasons
+from rosterd.proxy.config_text.diagnostics import explain
+from rosterd.reconcile.journal import added_lines, removed_lines, shown_reasons
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import ReloadSettings
-from rosterd.system.backoff import backoff
-from rosterd.telemetry.counters import Metrics
+from rosterd.system.timing import backoff
+from rosterd.telemetry.metrics import Metrics
 
 log = structlog.get_logger(__name__)
 
@@ -120,20 +119,20 @@ class Attempts:
             self.error = ""
             self._waits = self._new_waits()
 
-    def on_template_error(self, blueprint: Blueprint, error: TemplateError) -> None:
+    def on_template_error(self, blueprint: ConfigRevision, error: TemplateError) -> None:
         """Draw the consequences of a template that fails with the present servers."""
         if isinstance(error, RenderFailed) and self._rollout.is_on_trial(blueprint):
             self._retry_later(blueprint, error, None)
         else:
             self._reject(blueprint, error, None)
 
-    def on_no_effect(self, blueprint: Blueprint, plan: Reload, error: ReloadFailed) -> None:
+    def on_no_effect(self, blueprint: ConfigRevision, plan: Reload, error: ReloadFailed) -> None:
         """Draw the consequences of a reload after which HAProxy runs something else: a retry would end the same."""
         self._count_failure(plan)
         self._rollout.note_no_effect(blueprint)
         self._reject(blueprint, error, plan)
 
-    async def on_short_lives(self, replaced: Blueprint, text: str | None) -> None:
+    async def on_short_lives(self, replaced: ConfigRevision, text: str | None) -> None:
         """Draw the consequences of an edit with which HAProxy starts and soon ends; `text` is what it started from."""
         error = (
             f"HAProxy has ended {MAX_SHORT_LIVES} times with this edit, each time within {MIN_LIFE_S:g} s of its "
@@ -203,7 +202,7 @@ class Attempts:
         kept = await self._keep_rejected(outcome.text)
         return explained if kept is None else f"{explained}\nthe whole text is kept as {kept}"
 
-    def _reject(self, blueprint: Blueprint, error: ProxyError | TemplateError, plan: Reload | None) -> None:
+    def _reject(self, blueprint: ConfigRevision, error: ProxyError | TemplateError, plan: Reload | None) -> None:
         """Reject a candidate on trial, since a retry would end the same; anything else is tried again later."""
         if not self._rollout.is_on_trial(blueprint):
             if self._clock() >= (self.file_at if plan is None else self.reload_at):
@@ -213,7 +212,7 @@ class Attempts:
         _log_rejection(str(error), plan, KEPT)
         self._rollout.reject(blueprint, str(error))
 
-    def _retry_later(self, blueprint: Blueprint, error: ProxyError | TemplateError, plan: Reload | None) -> None:
+    def _retry_later(self, blueprint: ConfigRevision, error: ProxyError | TemplateError, plan: Reload | None) -> None:
         on_trial = self._rollout.is_on_trial(blueprint)
         wait = next(self._candidate_waits if on_trial else self._waits)
         self.last_failure = str(error)

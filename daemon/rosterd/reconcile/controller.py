@@ -20,30 +20,26 @@ import structlog
 
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
-from rosterd.config.probation import LOOK_EVERY_S, Probation
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import LOOK_EVERY_S, Probation, Rollout
 from rosterd.errors import ProxyError, TemplateError
 from rosterd.reconcile.attempts import Attempts
 from rosterd.reconcile.decider import Decider
-from rosterd.reconcile.events.decision_events import log_staleness
-from rosterd.reconcile.events.journal import Journal
-from rosterd.reconcile.events.plan_events import log_drift, log_not_applied
+from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.executor import Executor
 from rosterd.reconcile.file_sync import FileSync
 from rosterd.reconcile.first_file import BEGIN_WITHIN_S
+from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.inbox import Inbox
-from rosterd.reconcile.long_steps import LongSteps
-from rosterd.reconcile.next_look import NextLook
-from rosterd.reconcile.observer import Observer
-from rosterd.reconcile.planning.next_plan import Planned
+from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
+from rosterd.reconcile.observer import Observer, PollSchedule
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.planning.planner import Planner, WorkerState
+from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.reloader import Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState
-from rosterd.reconcile.state.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.reconcile.weighting import Weighting
+from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 
 log = structlog.get_logger(__name__)
@@ -79,7 +75,7 @@ class Controller:
     edits: Edits
     certificates: CertificateKeeper
     observer: Observer
-    next_look: NextLook
+    next_look: PollSchedule
     decider: Decider
     weighting: Weighting
     planner: Planner

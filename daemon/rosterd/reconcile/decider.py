@@ -17,21 +17,21 @@ from functools import partial
 
 import structlog
 
-from rosterd.config.blueprint import Blueprint, template_servers_in
-from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.revision import ConfigRevision, template_servers_in
 from rosterd.config.rollout import Rollout
 from rosterd.errors import TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey
 from rosterd.model.fingerprint import Generation, of_desired
-from rosterd.policy import Decision, Held, Lines, TemplateServers, View, end_of, inherited_lines
-from rosterd.policy.check_pace import paced
-from rosterd.policy.endpoint_history import EndpointHistory
-from rosterd.proxy.config_text.check_factors import factors_in
-from rosterd.reconcile.events.decision_events import log_check_intervals, log_decision, log_stray_states
-from rosterd.reconcile.long_steps import LongSteps
+from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
+from rosterd.policy.check_interval import paced
+from rosterd.policy.inputs import EndpointHistory
+from rosterd.proxy.config_text.parser import factors_in
+from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
+from rosterd.system.event_loop import LongSteps
 
 log = structlog.get_logger(__name__)
 
@@ -44,12 +44,12 @@ FAILS_FOR_S = 5.0
 class _Failure:
     """A template that could not be rendered with these servers."""
 
-    blueprint: Blueprint
+    blueprint: ConfigRevision
     backends: tuple[Backend, ...]
     error: TemplateError
     at: float
 
-    def is_of(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> bool:
+    def is_of(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> bool:
         return (self.blueprint, self.backends) == (blueprint, backends)
 
 
@@ -57,7 +57,7 @@ class _Failure:
 class _ServedNames:
     """The names of all servers that are served, in any service."""
 
-    lines: Lines
+    lines: ServersByBackend
 
     def __contains__(self, name: object) -> bool:
         return any(name in servers for servers in self.lines.values())
@@ -84,7 +84,7 @@ class Decider:
         """What was decided and rendered last, be it proven or a candidate's; None before the first."""
         self.generation: Generation | None = None
         """What should be, and since when; None before the first outcome."""
-        self.served: Lines = {}
+        self.served: ServersByBackend = {}
         """The server lines of the last decision; at start those that HAProxy runs."""
         self.has_inherited = False
         self._agent = agent
@@ -100,7 +100,7 @@ class Decider:
         self._guard_overridden = False
         self._desired_before: Desired | None = None
         self._history = EndpointHistory()
-        self._noted: Lines = self.served
+        self._noted: ServersByBackend = self.served
         self._override_is_decided = False
         self._paced: tuple[Backend, ...] = ()
         """The services with the factors of their check intervals, by proven settings."""
@@ -179,7 +179,7 @@ class Decider:
             partial(self._membership.advance, snapshot, now, settings.policy, served=served, services=services)
         )
 
-    async def decide(self, blueprint: Blueprint, now: float) -> Outcome:
+    async def decide(self, blueprint: ConfigRevision, now: float) -> Outcome:
         """Return the desired state by `blueprint`; TemplateError when its template fails with these servers."""
         last = self.outcome
         if last is not None and last.blueprint != blueprint:
@@ -201,14 +201,14 @@ class Decider:
         await self._steps.run(partial(self._note_outcome, outcome, last, now))
         return outcome
 
-    def _inputs(self, blueprint: Blueprint, now: float) -> tuple[Blueprint, View]:
+    def _inputs(self, blueprint: ConfigRevision, now: float) -> tuple[ConfigRevision, PolicyInput]:
         """Return the blueprint beside the balancers of now, and what a decision depends on besides the members."""
         agent, members, haproxy = self._agent, self._membership, self._haproxy
         blueprint = blueprint.beside(members.table, self.own_address)
         self._note_history(now)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
-        return blueprint, View(
+        return blueprint, PolicyInput(
             served=self.served,
             answering=haproxy.answering,
             health_score=agent.health_score,
@@ -225,7 +225,7 @@ class Decider:
         )
 
     async def _outcome(
-        self, table: Table, blueprint: Blueprint, view: View, now: float, last: Outcome | None
+        self, table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
     ) -> Outcome:
         """Decide and render; TemplateError when the template cannot be rendered with these servers."""
         held = len(last.decision.held) if last else 0  # their holds may all end at the same time
@@ -266,7 +266,7 @@ class Decider:
             self._stand_in = None
         return self._stand_in
 
-    async def _desired(self, blueprint: Blueprint, backends: tuple[Backend, ...]) -> Desired:
+    async def _desired(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""
         backends = paced(backends, blueprint.settings, blueprint.tracked_services, self._paced)
         last = self._failure
@@ -315,5 +315,5 @@ class Decider:
         self._paced = outcome.desired.backends
 
 
-def _names(lines: Lines) -> frozenset[str]:
+def _names(lines: ServersByBackend) -> frozenset[str]:
     return frozenset(name for servers in lines.values() for name in servers)

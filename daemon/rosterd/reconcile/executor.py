@@ -17,30 +17,27 @@ from typing import Protocol
 
 import structlog
 
-from rosterd.config.blueprint import Blueprint, is_of_blueprint
-from rosterd.config.good_template import GoodTemplate
-from rosterd.config.incremental_renderer import IncrementalRenderer
-from rosterd.config.probation import Probation
-from rosterd.config.rollout import Rollout
+from rosterd.config.last_good import GoodTemplate
+from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.revision import ConfigRevision, is_of_blueprint
+from rosterd.config.rollout import Probation, Rollout
 from rosterd.errors import ProxyError, ReloadFailed
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Wait
 from rosterd.proxy.installer import Applied
 from rosterd.reconcile.decider import Decider
-from rosterd.reconcile.events.journal import Journal
 from rosterd.reconcile.file_sync import FileSync
 from rosterd.reconcile.first_file import FirstFile
-from rosterd.reconcile.long_steps import LongSteps
-from rosterd.reconcile.next_look import NextLook
-from rosterd.reconcile.observer import Observer
+from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.observer import Observer, PollSchedule
 from rosterd.reconcile.planning.diff import is_settled
-from rosterd.reconcile.planning.next_plan import Planned
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.planning.planner import Planner
+from rosterd.reconcile.planning.planner import Planned, Planner
 from rosterd.reconcile.reloader import Postponed, Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.reconcile.weighting import Weighting
+from rosterd.system.event_loop import LongSteps
 from rosterd.telemetry.trace import Trace
 
 log = structlog.get_logger(__name__)
@@ -65,7 +62,7 @@ class Executor:
     renderer: IncrementalRenderer
     good_template: GoodTemplate
     observer: Observer
-    next_look: NextLook
+    next_look: PollSchedule
     decider: Decider
     weighting: Weighting
     planner: Planner
@@ -80,7 +77,7 @@ class Executor:
     started_at: float = field(init=False)
     complete: bool = field(default=False, init=False)
     """True once a first complete state is in force."""
-    _accepted: Blueprint | None = field(default=None, init=False)
+    _accepted: ConfigRevision | None = field(default=None, init=False)
     """The last candidate of which `haproxy -c` has accepted the text."""
 
     def __post_init__(self) -> None:

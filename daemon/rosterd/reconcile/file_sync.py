@@ -24,13 +24,13 @@ from rosterd.errors import ConfigFileError
 from rosterd.model import Desired
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.known_warnings import KnownWarnings
+from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Installer
 from rosterd.reconcile.attempts import Attempts
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reloader import Reloader
 from rosterd.settings import ReloadSettings
-from rosterd.system.debounce import Debounce, DebounceTimes
+from rosterd.system.timing import Debounce, DebounceTimes
 
 log = structlog.get_logger(__name__)
 

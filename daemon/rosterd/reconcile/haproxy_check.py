@@ -6,16 +6,15 @@ import asyncio
 from collections.abc import Sequence
 
 from rosterd.certificates.changes import Copies, changes_of_copies
-from rosterd.certificates.copies import write_copies
-from rosterd.config.blueprint import Blueprint
+from rosterd.certificates.keeper import write_copies
 from rosterd.config.renderer import Renders
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import ConfigRefused, ProxyBinaryError, ProxyError, TemplateError
 from rosterd.model import Server
-from rosterd.proxy.check_directory import mirror_of
-from rosterd.proxy.config_check import check
+from rosterd.proxy.config_check import check, mirror_of
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.config_errors import explain
+from rosterd.proxy.config_text.diagnostics import explain
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.proxy.start_check import try_start
@@ -45,7 +44,7 @@ async def check_text(proxy: ProxySettings, text: str, template: str, copies: Cop
         raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template)) from None
 
 
-async def check_server_lines(renderer: Renders, blueprint: Blueprint) -> None:
+async def check_server_lines(renderer: Renders, blueprint: ConfigRevision) -> None:
     """Raise `TemplateError` if HAProxy refuses the template's server lines, which a service without members lacks.
 
     The usual check before a reload reports all other mistakes.

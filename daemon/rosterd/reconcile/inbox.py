@@ -12,7 +12,7 @@ import structlog
 from rosterd.errors import SerfError
 from rosterd.model import Address, Snapshot
 from rosterd.reconcile.decider import Decider
-from rosterd.reconcile.events.journal import Journal
+from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.state import AgentState
 from rosterd.reconcile.wakeup import Wakeup
 

@@ -10,33 +10,31 @@ from typing import Any
 
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
-from rosterd.config.good_template import GoodTemplate
-from rosterd.config.incremental_renderer import IncrementalRenderer
-from rosterd.config.probation import Probation
+from rosterd.config.last_good import GoodTemplate
+from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.rollout import Probation
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.known_warnings import KnownWarnings
+from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Installer
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.attempts import Attempts
 from rosterd.reconcile.controller import Controller
 from rosterd.reconcile.decider import Decider
-from rosterd.reconcile.events.journal import Journal
 from rosterd.reconcile.executor import Executor
 from rosterd.reconcile.file_sync import FileSync
 from rosterd.reconcile.first_file import FirstFile
+from rosterd.reconcile.health import HealthHistory, Transitions
 from rosterd.reconcile.inbox import Inbox
-from rosterd.reconcile.long_steps import LongSteps
-from rosterd.reconcile.next_look import MIN_SERVERS, NextLook
-from rosterd.reconcile.observer import Observer
+from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.observer import MIN_SERVERS, Observer, PollSchedule
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planner
 from rosterd.reconcile.reloader import Reloader
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Transitions
-from rosterd.reconcile.state.health import HealthHistory
+from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.reconcile.wakeup import Wakeup
-from rosterd.reconcile.watches.lone_servers import LoneServers, OwnCheck, passes
-from rosterd.reconcile.weighting import OutlierWatch, RoundTrips, Weighting, ZoneWatch
+from rosterd.reconcile.weighting import LoneServers, OutlierWatch, OwnCheck, RoundTrips, Weighting, ZoneWatch, passes
+from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 
 COUNTS_WITHIN_S = 2.0
@@ -44,7 +42,7 @@ COUNTS_WITHIN_S = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
+class Dependencies:
     """What the loop works with.
 
     `clock` is monotonic seconds, `time_of_day` seconds since 1970, `jitter` a random number from 0 to 1, `pid` that of
@@ -79,13 +77,13 @@ class Loop:
     before.
     """
 
-    def __init__(self, around: Surroundings) -> None:
+    def __init__(self, around: Dependencies) -> None:
         """Begin with the parts that need no other one: what is known of the agent, its members and HAProxy."""
         self.around, self._clock, self.rollout = around, around.clock, around.edits.rollout
         self.agent, self.membership = AgentState(self._clock()), Membership()
         self.haproxy, self.transitions = HAProxyState(self._clock()), Transitions()
         self.wakeup, self.health = Wakeup(around.journal), HealthHistory()
-        self._next_look = NextLook(self._clock(), around.min_servers)
+        self._next_look = PollSchedule(self._clock(), around.min_servers)
         self._warnings, self._probation, self._steps = KnownWarnings(), Probation(), around.steps
 
     @property

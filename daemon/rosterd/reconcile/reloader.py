@@ -15,18 +15,18 @@ from enum import Enum
 
 import structlog
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.errors import ProxyError, ReloadFailed, ReloadPostponed
 from rosterd.model import Desired, Reload
-from rosterd.proxy.config_text.known_warnings import KnownWarnings
+from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.reconcile.attempts import Attempts
-from rosterd.reconcile.events.plan_events import shown_reasons
+from rosterd.reconcile.journal import shown_reasons
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.report import LastReload
 from rosterd.settings import ReloadSettings
-from rosterd.system.debounce import Debounce, DebounceTimes
-from rosterd.system.memory import free_memory_ratio
+from rosterd.system.process import free_memory_ratio
+from rosterd.system.timing import Debounce, DebounceTimes
 
 log = structlog.get_logger(__name__)
 
@@ -135,7 +135,7 @@ class Reloader:
         self.reloads += 1
         self._record(plan)
 
-    def had_no_effect(self, blueprint: Blueprint, plan: Reload, error: ReloadFailed) -> None:
+    def had_no_effect(self, blueprint: ConfigRevision, plan: Reload, error: ReloadFailed) -> None:
         """Note that a new worker runs, but not what the reload was for."""
         self._attempts.on_no_effect(blueprint, plan, error)
         self._record(plan)

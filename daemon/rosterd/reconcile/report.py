@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from rosterd.certificates.certificate import CertificateFile
+from rosterd.certificates.changes import CertificateFile
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation
-from rosterd.policy import NO_DECISION, Decision, View
-from rosterd.reconcile.planning.next_plan import Planned
-from rosterd.reconcile.state.health import CheckDetails, Health
+from rosterd.policy import NO_DECISION, Decision, PolicyInput
+from rosterd.reconcile.health import CheckDetails, Health
+from rosterd.reconcile.planning.planner import Planned
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.weights.effective import Weights
 
@@ -57,7 +57,7 @@ class Report:
     complete: bool
     table: Table
     decision: Decision | None
-    view: View | None
+    view: PolicyInput | None
     weights: Mapping[str, Weights]
     """The effective weights in each service with `prefer`, `panic_ratio`, `slow_start_s` or `error_limit`."""
     planned: Planned

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from rosterd import __version__
+from rosterd.reconcile.health import CheckDetails
 from rosterd.reconcile.parts import Loop
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.state.health import CheckDetails
 
 
 def report_of(loop: Loop) -> Report:

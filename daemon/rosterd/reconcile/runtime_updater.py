@@ -16,12 +16,10 @@ import structlog
 
 from rosterd.model import Action, CutSessions, Running
 from rosterd.proxy.runtime_api.actions import Done, Rejected
-from rosterd.proxy.runtime_api.some_servers import SomeServers
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import carry_out
-from rosterd.reconcile.events.server_groups import split_groups
-from rosterd.telemetry.counters import Metrics
-from rosterd.telemetry.limits import MAX_LISTED
+from rosterd.proxy.runtime_api.worker import PartialQuery
+from rosterd.proxy.socket import HAProxySocket, carry_out
+from rosterd.telemetry.events import MAX_LISTED, split_groups
+from rosterd.telemetry.metrics import Metrics
 
 log = structlog.get_logger(__name__)
 
@@ -60,7 +58,7 @@ class RuntimeUpdater:
         return self._refused if pid == self._pid else {}
 
     async def carry_out(
-        self, actions: Sequence[Action], before: Running, then: str, some: SomeServers | None = None
+        self, actions: Sequence[Action], before: Running, then: str, some: PartialQuery | None = None
     ) -> tuple[tuple[Action, ...], Running]:
         """Send the actions to the worker; returns what it did, and what it runs now, asked with `then` or for `some`.
 

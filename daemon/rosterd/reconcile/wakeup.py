@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from rosterd.reconcile.events.journal import Journal
+from rosterd.reconcile.journal import Journal
 from rosterd.telemetry.trace import Word
 
 

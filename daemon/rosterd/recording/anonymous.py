@@ -13,8 +13,7 @@ from hashlib import blake2b
 from ipaddress import ip_address
 from typing import Any
 
-from rosterd.members.denied_addresses import denial_reason
-from rosterd.members.validation import NAME, RESERVED_NAMES
+from rosterd.members.validation import NAME, RESERVED_NAMES, denial_reason
 from rosterd.model import Address
 from rosterd.recording.frames import Frame, Json
 from rosterd.settings import ServiceSettings

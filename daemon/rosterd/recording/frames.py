@@ -16,8 +16,8 @@ from rosterd.members.table import Table
 from rosterd.members.validation import TagRules, parse_member
 from rosterd.model import AdminState, Entry, MemberRecord, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy import Decision, Lines, Own, View
-from rosterd.policy.endpoint_history import EndpointUse
+from rosterd.policy import Decision, Own, PolicyInput, ServersByBackend
+from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
 
@@ -38,7 +38,7 @@ class Inputs:
 
     table: Table
     services: tuple[ServiceSettings, ...]
-    view: View
+    view: PolicyInput
     limits: PolicySettings
     now: float
 
@@ -223,7 +223,7 @@ def inputs_of(state: State, now: float) -> Inputs:
     template_servers: dict[str, dict[str, int | None]] = {}
     for (service, name), number in pairs("template_servers"):
         template_servers.setdefault(service, {})[name] = number
-    view = View(
+    view = PolicyInput(
         served=lines_of(state, "served"),
         answering=dict(pairs("answering")),
         health_score=facts["health_score"],
@@ -252,7 +252,7 @@ def inputs_of(state: State, now: float) -> Inputs:
     )
 
 
-def lines_of(state: State, section: str) -> Lines:
+def lines_of(state: State, section: str) -> ServersByBackend:
     """Return the server lines of a section: `served` before the decision, `decided` after it."""
     lines: dict[str, dict[str, Server]] = {}
     for key, (number, address, port, weight, admin_state, *tags) in state.get(section, {}).items():

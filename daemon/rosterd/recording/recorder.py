@@ -1,30 +1,255 @@
-"""Takes the loop's decisions, and has them encoded and written beside it.
-
-The loop only appends a reference. A thread does the rest, since a disk may hang and ten thousand members take a while.
-The thread waits a moment before it writes, since the loop is about to apply the decision, and both share a processor.
-It is a daemon thread: a write that hangs does not keep the process from ending. So it runs no code of pydantic: Python
-ends such a thread wherever it is, and within a library in Rust that is a crash. The decisions that wait are bounded; if
-there are too many, the oldest are left out.
-"""
+"""Writes decisions to a ring of two files, and reads and writes the file of `rosterd record`."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
+import json
+import os
+import re
+import stat
 import threading
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
+from typing import TypeGuard
 
 import structlog
 
+from rosterd import __version__
 from rosterd.errors import RecordingError
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.recording.disk_ring import DiskRing
-from rosterd.recording.frames import FrameEncoder, Json, Moment, json_of
+from rosterd.recording.frames import Frame, FrameEncoder, Json, Moment, State, advanced, json_of, whole
 from rosterd.settings import Settings
+from rosterd.system.files import MIB, parse_json, read_lines
 
 log = structlog.get_logger(__name__)
+
+FORMAT = 1
+FORMAT_KEY = "rosterd_recording"
+"""Has the format: in the first line of a file, and in the whole frames of the disk ring, where absent means 1."""
+
+MAX_FILE_BYTES = 512 * MIB
+MAX_LINE_BYTES = 64 * MIB
+
+_FIELDS: dict[str, type | tuple[type, ...]] = {
+    "at": (int, float),
+    "time": str,
+    "is_whole": bool,
+    "set": dict,
+    "gone": dict,
+}
+
+
+def frames_since(frames: Iterable[Frame], since: str) -> Iterator[Frame]:
+    """Yield the frames from the decision that was in force at `since` (ISO 8601, UTC) on; the first one is whole."""
+    state: State = {}
+    before: Frame | None = None
+    for frame in frames:
+        state = advanced(state, frame)
+        if frame["time"] < since:
+            before = whole(state, frame)
+            continue
+        if before is not None:
+            yield before
+            before = None
+        yield frame
+    if before is not None:
+        yield before
+
+
+def text_of(frames: Sequence[Frame]) -> str:
+    """Return the file's text."""
+    lines = [{FORMAT_KEY: FORMAT, "version": __version__}, *frames]
+    return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
+
+
+def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
+    """Yield the frames of a file's lines.
+
+    Raises:
+        RecordingError: it is no recording, or of another format, or one of its lines is damaged.
+    """
+    values = (
+        (number, _parsed(line, f"{label}: line {number}")) for number, line in enumerate(lines, 1) if line.strip()
+    )
+    _, head = next(values, (0, None))
+    if not isinstance(head, dict) or FORMAT_KEY not in head:
+        raise RecordingError(f"{label}: is no recording; `rosterd record FILE` makes one")
+    if head[FORMAT_KEY] != FORMAT:
+        version = head.get("version", "unknown")
+        formats = f"has the format {str(head[FORMAT_KEY])[:20]}, and this version reads {FORMAT}"
+        raise RecordingError(f"{label}: {formats}; replay it with the version that wrote it, rosterd {version}")
+    for index, (number, frame) in enumerate(values):
+        if not is_frame(frame):
+            raise RecordingError(f"{label}: line {number}: is no decision")
+        if index == 0 and not frame["is_whole"]:
+            raise RecordingError(
+                f"{label}: line {number}: its first decision is not whole; the file lacks its beginning"
+            )
+        yield frame
+
+
+def is_frame(value: object) -> TypeGuard[Frame]:
+    """Return whether parsed JSON has the fields of a frame."""
+    return isinstance(value, dict) and all(isinstance(value.get(key), kind) for key, kind in _FIELDS.items())
+
+
+def _parsed(line: str, label: str) -> object:
+    try:
+        return parse_json(line)
+    except ValueError as error:
+        raise RecordingError(f"{label}: is damaged, perhaps cut: {error}") from error
+
+
+# The newest frames on disk, in two files that take turns: when one is full, the other begins anew.
+#
+# Each file begins with a whole frame, so that the older one may vanish at any time. A crash or a full disk may cut a
+# line. The next frame is a whole one on a line of its own, so only the frame that was cut is lost.
+#
+# Each whole frame states its format, because an upgraded daemon appends to the same files. Files with another format
+# are neither read nor written.
+
+NAMES = ("recording-0.jsonl", "recording-1.jsonl")
+
+MAX_BYTES = 8 * 1024 * 1024
+"""Length at which a file is full, unless its whole frames are longer than a quarter of this."""
+
+_OTHER_FORMAT = re.compile(rf'"{FORMAT_KEY}":(?! ?{FORMAT}[,}}])')
+_BEGINNINGS = ('{"at":', f'{{"{FORMAT_KEY}":')
+_REMEDY = "move the file away, and the daemon starts a new one"
+
+
+class DiskRing:
+    """The two files in a folder. The recorder is the only writer."""
+
+    def __init__(self, folder: Path, max_bytes: int = MAX_BYTES) -> None:
+        """Continue with the file that was written last."""
+        self.folder = folder
+        self._paths = [folder / name for name in NAMES]
+        self._paths.sort(key=_changed_at)
+        self._max_bytes = max_bytes
+        self._longest_frame = 0
+        self._unchecked = list(self._paths)
+        self._refusal = ""
+
+    def is_full(self) -> bool:
+        """Return whether the next frame has to be a whole one, which begins the other file.
+
+        Raises:
+            RecordingError: a file is not one that this version may continue.
+        """
+        self._check_files()
+        try:
+            length = self._paths[-1].stat().st_size
+        except FileNotFoundError:
+            return True
+        return length > max(self._max_bytes, 4 * self._longest_frame)
+
+    def append(self, frame: Frame) -> None:
+        """Write a frame; a whole one begins the other file, if this one is full. Raises as `is_full`."""
+        if frame["is_whole"] and self.is_full():
+            self._paths.reverse()
+            self._paths[-1].unlink(missing_ok=True)
+        begin = "\n" if frame["is_whole"] else ""  # the line before it may have been cut
+        marked = {FORMAT_KEY: FORMAT, **frame} if frame["is_whole"] else frame
+        line = f"{begin}{json.dumps(marked, separators=(',', ':'))}\n"
+        self._longest_frame = max(self._longest_frame, len(line))
+        with os.fdopen(_open_regular(self._paths[-1], os.O_WRONLY | os.O_CREAT | os.O_APPEND), "ab") as file:
+            file.write(line.encode())
+
+    def _check_files(self) -> None:
+        """Read each file once. One that is refused stays so until it is gone."""
+        while self._unchecked:
+            path = self._unchecked[-1]
+            if path.is_file():
+                self._refusal = self._refusal or _refusal(path)
+                if self._refusal:
+                    raise RecordingError(self._refusal)
+            self._refusal = ""
+            self._unchecked.pop()
+
+
+def frames_in(folder: Path) -> Iterator[Frame]:
+    """Yield all frames on disk, oldest first. After a line that was cut, the next whole frame continues.
+
+    Raises:
+        OSError: a file cannot be read.
+        RecordingError: a file has another format, or damage that a crash does not explain.
+    """
+    for path in filter(Path.exists, sorted((folder / name for name in NAMES), key=_changed_at)):
+        is_cut = True
+        for number, line in enumerate(_lines(path), 1):
+            try:
+                frame = _ring_frame(line, path, number) if line.strip() else None
+            except ValueError:
+                is_cut = True
+                continue
+            if frame is not None and not (is_cut := is_cut and not frame["is_whole"]):
+                yield frame
+
+
+def _refusal(path: Path) -> str:
+    """Return why the daemon must leave a file alone. Only suspicious lines are parsed: all would take seconds."""
+    try:
+        for number, line in enumerate(_lines(path), 1):
+            if line.strip() and (not line.startswith(_BEGINNINGS) or _OTHER_FORMAT.search(line)):
+                with suppress(ValueError):
+                    _ring_frame(line, path, number)
+    except RecordingError as error:
+        return str(error)
+    return ""
+
+
+def _ring_frame(line: str, path: Path, number: int) -> Frame:
+    """Return the frame of a line. Raises ValueError for what a crash may have left, else RecordingError."""
+    if line.lstrip()[0] not in "{\0":  # a power failure can leave zeros
+        raise RecordingError(f"{path}: line {number}: is damaged; {_REMEDY}")
+    frame = parse_json(line)
+    if (found := frame.pop(FORMAT_KEY, FORMAT)) != FORMAT:
+        raise RecordingError(
+            f"{path}: has format {found!r:.20}, and this rosterd has format {FORMAT}; "
+            f"use the version that wrote it, or {_REMEDY}"
+        )
+    if not is_frame(frame):
+        raise RecordingError(f"{path}: line {number}: is no decision; {_REMEDY}")
+    return frame
+
+
+def _lines(path: Path) -> Iterator[str]:
+    with os.fdopen(_open_regular(path, os.O_RDONLY), "rb") as file:
+        try:
+            yield from read_lines(file, MAX_FILE_BYTES // len(NAMES), MAX_LINE_BYTES)
+        except OSError as error:
+            raise RecordingError(f"{path}: cannot be read: {error.strerror}; {_REMEDY}") from error
+
+
+def _open_regular(path: Path, flags: int) -> int:
+    """Return a descriptor. Raises OSError, also for a pipe in place of the file, which would block the program."""
+    descriptor = os.open(path, flags | os.O_NONBLOCK | os.O_NOFOLLOW, 0o600)
+    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+        os.close(descriptor)
+        raise OSError(errno.EINVAL, "is no regular file", str(path))
+    return descriptor
+
+
+def _changed_at(path: Path) -> int:
+    return path.stat().st_mtime_ns if path.exists() else 0
+
+
+# Takes the loop's decisions, and has them encoded and written beside it.
+#
+# The loop only appends a reference. A thread does the rest, since a disk may hang and ten thousand members take a
+# while.
+# The thread waits a moment before it writes, since the loop is about to apply the decision, and both share a processor.
+# It is a daemon thread: a write that hangs does not keep the process from ending. So it runs no code of pydantic:
+# Python
+# ends such a thread wherever it is, and within a library in Rust that is a crash. The decisions that wait are bounded;
+# if
+# there are too many, the oldest are left out.
 
 MAX_WAITING = 30
 """Maximum number of decisions that wait for the disk; each keeps a whole state in memory."""

@@ -9,7 +9,7 @@ from itertools import chain, pairwise
 
 from rosterd.errors import SettingsError
 from rosterd.model import Server, ServerKey
-from rosterd.policy import Decision, Lines, decide
+from rosterd.policy import Decision, ServersByBackend, decide
 from rosterd.recording.frames import Frame, Inputs, State, advanced, inputs_of, lines_of, reasons_of
 from rosterd.settings import with_assignment
 
@@ -47,7 +47,7 @@ def replayed(frames: Iterable[Frame], assignments: Sequence[str] = ()) -> Replay
         SettingsError: an assignment names no setting, or has no valid value.
     """
     state: State = {}
-    served: Lines | None = None
+    served: ServersByBackend | None = None
     open_differences: Mapping[ServerKey, Difference] = {}
     found: list[Difference] = []
     decisions = 0
@@ -99,7 +99,9 @@ def _is_same(old: Difference | None, new: Difference) -> bool:
     return old is not None and (old.recorded, old.replayed) == (new.recorded, new.replayed)
 
 
-def _differences(state: State, lines: Lines, reasons: Mapping[ServerKey, str], time: str) -> Iterator[Difference]:
+def _differences(
+    state: State, lines: ServersByBackend, reasons: Mapping[ServerKey, str], time: str
+) -> Iterator[Difference]:
     recorded, now = _flat(lines_of(state, "decided")), _flat(lines)
     known = state.get("why", {})
     for key in sorted(recorded.keys() | now.keys()):
@@ -116,6 +118,6 @@ def _in_words(server: Server | None, reason: str) -> str:
     return f"{line}{place}{f' ({reason})' if reason else ''}"
 
 
-def _flat(lines: Lines) -> dict[ServerKey, Server]:
+def _flat(lines: ServersByBackend) -> dict[ServerKey, Server]:
     """Return the lines of all services by (service, server)."""
     return {(service, name): server for service, servers in lines.items() for name, server in servers.items()}

@@ -20,7 +20,7 @@ from typing import Final
 
 from rosterd.errors import RollStopped, SerfError
 from rosterd.escaping import printable
-from rosterd.serf.errors import serf_errors
+from rosterd.serf.rpc import serf_errors
 from serf_rpc import CommandRefused, QueryAnswer, QueryEvent, connect
 
 QUERY: Final = "rosterd-roll"

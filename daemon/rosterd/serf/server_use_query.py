@@ -34,7 +34,7 @@ from dataclasses import asdict, dataclass
 from typing import Final
 
 from rosterd.members.validation import NAME
-from rosterd.model.balancer import ServerUse
+from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_AGE_S, MAX_PAYLOAD, InvalidAnswer
 
 QUERY: Final = "rosterd-server-use"

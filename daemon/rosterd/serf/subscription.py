@@ -1,10 +1,4 @@
-"""The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`.
-
-Rules: `Subscription` owns the connection and its retries, `Session` owns the protocol. There is one connection at a
-time, with one reader and one timer, and no task. The reader rests between two reads while the agent's log lines come
-in a storm. The listener is called in the event loop, in order, and must not block; an exception that it raises ends
-`run`.
-"""
+"""The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`."""
 
 from __future__ import annotations
 
@@ -13,10 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from rosterd.errors import SerfAuthRefused, SerfError, SerfUnreachable
-from rosterd.serf.errors import serf_error
-from rosterd.serf.line_pace import REST_S, LinePace
-from rosterd.serf.records import Snapshots
-from rosterd.system.backoff import backoff
+from rosterd.serf.rpc import Snapshots, serf_error
+from rosterd.system.timing import backoff
 from serf_rpc import AgentUnreachable, OutOfStep, SerfRpcError
 from serf_rpc.connection import reason_of
 from serf_rpc.rhythm import Rhythm
@@ -28,8 +20,49 @@ if TYPE_CHECKING:
 
     from rosterd.model import Snapshot
 
-__all__ = ["SerfListener", "SerfTiming", "Subscription", "agent_at", "is_fatal_at_start"]
 
+# How often the agent's log lines are read when they come in storms.
+#
+# The agent logs each connection and each message of its gossip, and members choose how many they cause: without a
+# limit,
+# each line would wake the process. Rules:
+#
+# - In calm times each line is read at once: it may be the first sign of a leave or a join.
+# - Above `LINES_PER_S`, the connection is read once in `REST_S`. The kernel keeps what comes meanwhile, so that the
+# agent
+#   drops no line; it drops what is more than 512 lines behind.
+
+LINES_PER_S: Final = 200.0
+"""Ten joins a second cause about a hundred lines."""
+
+MAX_LINES: Final = 100.0
+"""Lines that may come at once without a rest."""
+
+REST_S: Final = 0.02
+
+
+class LinePace:
+    """Counts lines. Time is an argument: seconds of one monotonic clock."""
+
+    def __init__(self) -> None:
+        """Start in calm times."""
+        self._left = MAX_LINES
+        self._at = 0.0
+
+    def is_storm(self, lines: int, now: float) -> bool:
+        """Note lines that were read now; return whether the next ones can wait."""
+        refilled = min(MAX_LINES, self._left + (now - self._at) * LINES_PER_S)
+        self._at = now
+        self._left = max(-MAX_LINES, refilled - lines)
+        return self._left < 0.0
+
+
+# The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`.
+#
+# Rules: `Subscription` owns the connection and its retries, `Session` owns the protocol. There is one connection at a
+# time, with one reader and one timer, and no task. The reader rests between two reads while the agent's log lines come
+# in a storm. The listener is called in the event loop, in order, and must not block; an exception that it raises ends
+# `run`.
 
 MAX_PIECE: Final = 64 * 1024
 """Bytes that are read at once. A table of 10,000 members has 1.6 MB, and takes a tenth of a second to decode."""

@@ -13,25 +13,27 @@ The parts: `values` (the kinds of value), a module for each section with its key
 (old settings beside new ones).
 """
 
-from rosterd.settings.admin_settings import AdminSettings, LogSettings
-from rosterd.settings.assignment import with_assignment
-from rosterd.settings.changes import (
+from rosterd.settings.load import ignored_variables, load, load_admin, old_names, with_assignment
+from rosterd.settings.schema import (
     NEEDS_RESTART,
+    Settings,
     changed_keys,
+    earlier_stops,
     keep_what_needs_restart,
+    max_hard_stop_s,
     needs_restart,
     removed_services,
 )
-from rosterd.settings.hard_stops import earlier_stops, max_hard_stop_s
-from rosterd.settings.load import load, load_admin, old_names
-from rosterd.settings.platform_variables import ignored_variables
-from rosterd.settings.policy_settings import PolicySettings
-from rosterd.settings.proxy_settings import ProxySettings
-from rosterd.settings.reload_settings import ReloadSettings
-from rosterd.settings.sections import Settings
-from rosterd.settings.serf_settings import SerfSettings
-from rosterd.settings.service_settings import CheckSettings, ServiceSettings
-from rosterd.settings.tls_settings import TlsSettings
+from rosterd.settings.sections import (
+    AdminSettings,
+    LogSettings,
+    PolicySettings,
+    ProxySettings,
+    ReloadSettings,
+    SerfSettings,
+    TlsSettings,
+)
+from rosterd.settings.services import CheckSettings, ServiceSettings
 from rosterd.settings.values import WILDCARD, bind_endpoints, split_host_port
 
 __all__ = [

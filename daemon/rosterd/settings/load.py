@@ -1,25 +1,248 @@
-"""Loads settings from file and environment, with all mistakes at once."""
+"""Loads settings from file and environment, and reports all errors at once."""
 
 from __future__ import annotations
 
 import copy
 import os
-from collections.abc import Iterator
+import re
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from json import JSONDecodeError
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, TypeVar, get_args, get_origin
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from rosterd import compat
 from rosterd.errors import SettingsError
 from rosterd.paths import ENV_PREFIX, SETTINGS_VARIABLE
-from rosterd.settings.admin_settings import AdminSettings
-from rosterd.settings.mistakes import Mistakes, nearest_variable
-from rosterd.settings.platform_variables import is_of_platform
-from rosterd.settings.sections import Settings
-from rosterd.settings.variables import from_variables, overridden, variable_of
-from rosterd.system.bounded_input import MAX_SETTINGS_BYTES, parse_toml
-from rosterd.system.regular_file import read_text
+from rosterd.settings.schema import Settings
+from rosterd.settings.sections import AdminSettings, PolicySettings
+from rosterd.settings.services import ServiceSettings
+from rosterd.system.files import MAX_SETTINGS_BYTES, parse_json, parse_toml, read_text
+
+Location = tuple[int | str, ...]
+"""The way to a key, as pydantic names it: `("services", 0, "check", "path")`."""
+
+_SECTION, _LIST = "Input should be a valid dictionary or instance of", "Input should be a valid tuple"
+_EXTRA = "Extra inputs are not permitted"
+_WORDS: Final = {
+    _EXTRA: "there is no such key",
+    _LIST: 'it is a list, such as ["a", "b"]',
+    "Input should be a valid dictionary": 'it is a table, such as { role = "backend" }',
+}
+"""Replacements for messages of a library that do not use the terms of a settings file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mistakes:
+    """Describes mistakes by where they are: in the file (None without one), its content, or one of the variables."""
+
+    file: Path | None = None
+    content: Mapping[str, Any] = field(default_factory=dict)
+    variables: frozenset[str] = frozenset()
+
+    def sentence(self, location: Location, message: str) -> str:
+        """Return the sentence for one mistake that pydantic has found; it begins with the key."""
+        location = self._as_given(location)
+        key = _written(location)
+        text = message.removeprefix("Value error, ")
+        if text == _EXTRA:
+            text = f"{_WORDS[_EXTRA]}{self._nearest(location)}"
+        elif text.startswith(_SECTION):
+            text = "it is a section of keys"
+        elif key == "services" and text == _LIST:
+            text = "it is a list of sections: write [[services]], in two brackets"
+        else:
+            text = _WORDS.get(text, text)
+        places = ", ".join(self._places(location))
+        return f"{key}{places and f' ({places})'}: {text}" if key else text
+
+    def _as_given(self, location: Location) -> Location:
+        """Return the location under the key's old name, if that is where its value came from."""
+        for old, new in compat.SETTINGS.items():
+            if new == _dotted(location) and not self._is_variable(location):
+                section, key = old.split(".")
+                given = (section, *location[1:-1], key)
+                if self._is_variable(given) or _contains(self.content, given):
+                    return given
+        return location
+
+    def _places(self, location: Location) -> Iterator[str]:
+        """Yield the variables and the file that have a key, or keys of a section; a variable replaces a file's key."""
+        name, section = _variable(location), _variable(location[:1])
+        yield from sorted(variable for variable in self.variables if f"{variable.upper()}__".startswith(f"{name}__"))
+        if self._is_variable(location):
+            return
+        is_of_file = not any(variable.upper().startswith(section) for variable in self.variables)
+        if _contains(self.content, location[:1] if is_of_file else location):
+            yield str(self.file)
+        elif section in self.variables:
+            yield section
+
+    def _is_variable(self, location: Location) -> bool:
+        return _variable(location) in map(str.upper, self.variables)
+
+    def _new_variable(self, location: Location, new: str) -> str:
+        """Return the variable of a key, if the wrong one came from a variable that names it."""
+        is_named = self._is_variable(location) and not any(isinstance(part, int) for part in location)
+        return f" ({_variable(tuple(new.split('.')))})" if is_named else ""
+
+    def _nearest(self, location: Location) -> str:
+        """Return a question that names the nearest key; empty if none is near."""
+        *parents, wrong = location
+        names = {name: (*parents, name) for name in _keys_of(parents)}
+        elsewhere = [(section, wrong) for section in Settings.model_fields if wrong in _keys_of([section])]
+        near = [names[name] for name in get_close_matches(str(wrong), names, n=1)]
+        for found in (*elsewhere, *near)[:1]:
+            return f"; did you mean {_written(found)}{self._new_variable(location, _dotted(found))}?"
+        return ""
+
+
+def nearest_variable(variable: str) -> str:
+    """Return a question that names the variable of a key whose name is nearest; empty if none is near."""
+    sections = Settings.model_fields.keys() - {"services"}  # that one is a single variable, with a list as JSON
+    known = [_variable((section, key)) for section in sections for key in _keys_of([section])]
+    near = get_close_matches(variable.upper(), known, n=1, cutoff=0.8)
+    return f"; did you mean {near[0]}?" if near else ""
+
+
+def _keys_of(parents: Sequence[int | str]) -> tuple[str, ...]:
+    """Return the keys of a section, or of a table in one; all sections for no parents."""
+    model: type[BaseModel] | None = Settings
+    for name in parents:
+        if isinstance(name, str) and model is not None:
+            found = model.model_fields.get(name)
+            model = _model_in(found.annotation) if found else None
+    return tuple(model.model_fields) if model else ()
+
+
+def _model_in(annotation: object) -> type[BaseModel] | None:
+    """Return the class of a table, or of the tables in a list; None for a plain value."""
+    for each in (annotation, *get_args(annotation)):
+        if isinstance(each, type) and issubclass(each, BaseModel):
+            return each
+    return None
+
+
+def _contains(content: Any, location: Location) -> bool:  # noqa: ANN401  what a TOML file may contain
+    for part in location:
+        try:
+            content = content[part]
+        except (LookupError, TypeError):
+            return False
+    return True
+
+
+def _written(location: Location) -> str:
+    return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location).lstrip(".")
+
+
+def _dotted(location: Location) -> str:
+    return ".".join(part for part in location if isinstance(part, str))
+
+
+def _variable(location: Location) -> str:
+    """Return the name of a key's variable; a list is one variable, whose content has no names of their own."""
+    names: list[str] = []
+    for part in location:
+        if isinstance(part, int):
+            break
+        names.append(part)
+    return f"{ENV_PREFIX}{'__'.join(names)}".upper()
+
+
+_PROTOCOL, _NUMBER, _ADDRESS = "(tcp|udp|sctp)", "[0-9]{1,5}", "[0-9A-Fa-f.:]+"
+_LINK = r"/[^/\s]+/[^/\s]+"
+
+_OF_PLATFORM = tuple(
+    (re.compile(rf"{ENV_PREFIX}(\w+_)?{name}"), re.compile(value))
+    for name, value in (
+        ("SERVICE_HOST", _ADDRESS),
+        (r"SERVICE_PORT(_\w+)?", _NUMBER),
+        (rf"PORT(_{_NUMBER}_\w+)?", rf"{_PROTOCOL}://\S+"),
+        (rf"PORT_{_NUMBER}_\w+_PROTO", _PROTOCOL),
+        (rf"PORT_{_NUMBER}_\w+_PORT", _NUMBER),
+        (rf"PORT_{_NUMBER}_\w+_ADDR", _ADDRESS),
+        ("NAME", _LINK),
+    )
+)
+"""Names and values of the variables that container platforms set for a service named rosterd or rosterd-something."""
+
+_OF_LINK = "_ENV_"
+"""Precedes the name of each variable of a linked container; a variable `…_NAME` of the same link proves the link."""
+
+
+def ignored_variables() -> tuple[str, ...]:
+    """Return these variables of the environment."""
+    return tuple(sorted(variable for variable in os.environ if is_of_platform(variable, os.environ)))
+
+
+def is_of_platform(variable: str, environ: Mapping[str, str]) -> bool:
+    """Return True for variables such as `ROSTERD_PORT=tcp://10.0.0.1:80`, by name and value.
+
+    A name with two underscores in a row is a key of the settings, whatever its value.
+    """
+    if not variable.startswith(ENV_PREFIX) or "__" in variable:
+        return False
+    value = environ[variable]
+    link, is_linked, _ = variable.partition(_OF_LINK)
+    if is_linked and re.fullmatch(_LINK, environ.get(f"{link}_NAME", "")):
+        return True
+    return any(name.fullmatch(variable) and content.fullmatch(value) for name, content in _OF_PLATFORM)
+
+
+def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings that variables give, in the form of a parsed settings file.
+
+    Raises:
+        SettingsError: with each variable of a list, a table or a section that is not JSON.
+    """
+    merged: dict[str, Any] = {}
+    problems = []
+    for variable, text in sorted(variables.items()):  # a section as a whole precedes its keys
+        section, _, key = variable.lower().removeprefix(ENV_PREFIX.lower()).partition("__")
+        if not variable.upper().startswith(ENV_PREFIX) or section not in Settings.model_fields:
+            continue
+        try:
+            value = parse_json(text) if _is_json(section, key) else text
+        except ValueError as error:
+            cause = "" if isinstance(error, JSONDecodeError) else f": {error}"
+            problems.append(f"{variable}: is not JSON, in which lists, tables and sections are given{cause}")
+            continue
+        merged = overridden(merged, {section: {key: value} if key else value})
+    if problems:
+        raise SettingsError(tuple(problems))
+    return merged
+
+
+def overridden(content: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Return settings in which the keys of `overrides` replace those of `content`."""
+    merged = dict(content)
+    for section, given in overrides.items():
+        before = merged.get(section)
+        merged[section] = before | given if isinstance(before, dict) and isinstance(given, dict) else given
+    return merged
+
+
+def variable_of(key: str) -> str:
+    """Return the name of the variable of `section.key`."""
+    return f"{ENV_PREFIX}{key.replace('.', '__').upper()}"
+
+
+def _is_json(section: str, key: str) -> bool:
+    """Return True for a section as a whole, and for a key whose value is a list."""
+    model = Settings.model_fields[section].annotation
+    if not key or not (isinstance(model, type) and issubclass(model, BaseModel)):
+        return True
+    return key in model.model_fields and _is_list(model.model_fields[key].annotation)
+
+
+def _is_list(kind: object) -> bool:
+    """Return True for a list, also if it is optional or annotated."""
+    return get_origin(kind) is tuple or any(map(_is_list, get_args(kind)))
 
 
 def load(path: Path | None) -> Settings:
@@ -109,3 +332,43 @@ def _unknown_variables() -> Iterator[str]:
         if section.lower() not in Settings.model_fields:
             hint = "" if nested else "; a key is given as ROSTERD_SECTION__KEY, with two underscores"
             yield f"{variable}: there is no section {section.lower()}{hint}{nearest_variable(variable)}"
+
+
+SectionT = TypeVar("SectionT", bound=BaseModel)
+
+
+def with_assignment(
+    policy: PolicySettings, services: tuple[ServiceSettings, ...], assignment: str
+) -> tuple[PolicySettings, tuple[ServiceSettings, ...]]:
+    """Return both with one other value, given as `policy.hold_s=10`; a value of `services` applies to each service.
+
+    Raises:
+        SettingsError: the setting does not exist, has no such value, or decides nothing about members.
+    """
+    key, is_given, text = (part.strip() for part in assignment.partition("="))
+    section, _, name = key.partition(".")
+    if is_given and section == "policy":
+        return _with_value(policy, section, name, text), services
+    if is_given and section == "services":
+        return policy, tuple(_with_value(service, section, name, text) for service in services)
+    raise SettingsError((f"'{assignment}': write policy.KEY=VALUE or services.KEY=VALUE, as in policy.hold_s=10",))
+
+
+def _with_value(section: SectionT, name: str, key: str, text: str) -> SectionT:
+    """Return the section with the value `text` for `key`, as a settings file has it; `name` is that of the section.
+
+    Quotes around a word may be left out, as shells remove them.
+
+    Raises:
+        SettingsError: there is no such key, or it has no such value.
+    """
+    try:
+        value = tomllib.loads(f"value = {text}")["value"]
+    except (ValueError, RecursionError):
+        value = text
+    fields = {field: getattr(section, field) for field in type(section).model_fields}
+    try:
+        return type(section)(**{**fields, key: value})
+    except ValidationError as error:
+        problems = tuple(Mistakes().sentence((name, *each["loc"]), each["msg"]) for each in error.errors())
+        raise SettingsError(problems) from None

@@ -1,89 +1,512 @@
-"""All sections of the settings together, and what must fit between them."""
+"""The sections of the settings, except `services`."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator
-from typing import Annotated, Self
+from hashlib import blake2b
+from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
+from pathlib import Path
+from typing import Annotated, Literal, Self
 
-from pydantic import model_validator
+from pydantic import BeforeValidator, Field, SecretStr, ValidationInfo, field_validator, model_validator
 
-from rosterd.model import Endpoint
-from rosterd.settings.admin_settings import AdminSettings, LogSettings
-from rosterd.settings.base import Section
-from rosterd.settings.policy_settings import PolicySettings
-from rosterd.settings.proxy_settings import ProxySettings
-from rosterd.settings.reload_settings import ReloadSettings
-from rosterd.settings.serf_settings import SerfSettings
-from rosterd.settings.service_settings import ServiceSettings
-from rosterd.settings.shares import SHARE_SETTINGS
-from rosterd.settings.tls_settings import TlsSettings
-from rosterd.settings.values import FewServices, bind_endpoints
+from rosterd.paths import (
+    ADMIN_LISTEN,
+    COUNTERS_SUFFIX,
+    ETC,
+    HOST_MAP_SUFFIX,
+    RUN,
+    SERVER_STATE_SUFFIX,
+    STATE,
+    TLS_SUFFIX,
+    UNIX_PREFIX,
+)
+from rosterd.settings.values import (
+    Chroot,
+    FileName,
+    FilePath,
+    HostPort,
+    Listen,
+    LoopbackBind,
+    PathWord,
+    PlainHostName,
+    Port,
+    PositiveSeconds,
+    Seconds,
+    Section,
+    SeedName,
+    SocketPath,
+    Word,
+    split_host_port,
+)
+from rosterd.system.files import read_text
 
 
-class Settings(Section):
-    """Everything."""
+class SerfSettings(Section):
+    """How to reach the local Serf agent, and which nodes the cluster should contain."""
 
-    serf: SerfSettings = SerfSettings()
-    proxy: ProxySettings = ProxySettings()
-    tls: TlsSettings = TlsSettings()
-    reload: ReloadSettings = ReloadSettings()
-    policy: PolicySettings = PolicySettings()
-    admin: AdminSettings = AdminSettings()
-    log: LogSettings = LogSettings()
-    services: Annotated[tuple[ServiceSettings, ...], FewServices] = (ServiceSettings(name="nodes"),)
+    rpc_address: HostPort = Field("127.0.0.1:7373", description="Address of the local agent's RPC, host:port")
+    auth_key_file: Path | None = Field(None, description="A file that contains the key, instead of auth_key")
+    auth_key: SecretStr | None = Field(None, validate_default=True, description="The agent's rpc_auth key")
+    seeds: tuple[SeedName, ...] = Field(
+        (),
+        description="Nodes to join whenever the member table lacks them, each host or host:port; resolved at each "
+        "attempt",
+    )
+    seed_interval_s: PositiveSeconds = Field(5.0, description="Interval between two searches for missing seeds")
+    anti_entropy_interval_s: PositiveSeconds = Field(
+        10.0,
+        description="Interval at which the agent compares its whole member table with another member's, to find what "
+        "gossip has lost; longer above 32 members",
+    )
+    poll_interval_s: PositiveSeconds = Field(
+        0.05,
+        description="Delay after which the agent's counters are read when there is a sign of a change. The interval "
+        "then doubles with each reading, up to the 1 s of a quiet cluster",
+    )
+    members_interval_s: PositiveSeconds = Field(
+        2.0,
+        description="Interval at which the member list is read when no change has been seen; longer, up to 30 s, where "
+        "reading it takes long",
+    )
+    request_timeout_s: PositiveSeconds = Field(3.0, description="Timeout of one RPC request")
+    backoff_first_s: PositiveSeconds = Field(0.2, description="First delay before the daemon reconnects")
+    backoff_max_s: PositiveSeconds = Field(10.0, description="Maximum delay before the daemon reconnects")
 
     @property
-    def client_binds(self) -> str:
-        """The addresses that accept the clients of HTTP services, separated by commas."""
-        return f"{self.proxy.http_bind},{self.tls.bind}" if self.tls.is_on else self.proxy.http_bind
+    def host_port(self) -> tuple[str, int]:
+        """The RPC address in two parts."""
+        return split_host_port(self.rpc_address)
 
-    def binds(self) -> tuple[Endpoint, ...]:
-        """Return the endpoints on which the balancer listens; 0.0.0.0 and :: stand for all of its addresses."""
-        return tuple(endpoint for _, text in self._binds() for endpoint in bind_endpoints(text))
+    @property
+    def plain_auth_key(self) -> str | None:
+        """The key as text for the agent; None without one."""
+        return self.auth_key.get_secret_value() if self.auth_key is not None else None
 
-    def _binds(self) -> Iterator[tuple[str, str]]:
-        """Yield the keys of all listening addresses of HAProxy and the daemon, with their values."""
-        yield "proxy.http_bind", self.proxy.http_bind
-        yield "tls.bind", self.tls.bind if self.tls.is_on else ""
-        yield "proxy.stats_bind", self.proxy.stats_bind
-        yield "proxy.runtime_bind", self.proxy.runtime_bind or ""
-        yield "admin.listen", self.admin.listen
-        for number, service in enumerate(self.services):
-            yield f"services[{number}].bind", service.bind or ""
+    @field_validator("auth_key")
+    @classmethod
+    def _take_key_from_file(cls, key: SecretStr | None, info: ValidationInfo) -> SecretStr | None:
+        file = info.data.get("auth_key_file")
+        if file is None:
+            return key
+        if key is not None:
+            raise ValueError("auth_key and auth_key_file exclude each other")
+        return _read_secret(file)
+
+    @field_validator("auth_key")
+    @classmethod
+    def _refuse_empty_key(cls, key: SecretStr | None) -> SecretStr | None:
+        if key is not None and not key.get_secret_value():
+            raise ValueError("is empty; without it, no key is used")
+        return key
+
+
+def _read_secret(path: Path) -> SecretStr:
+    try:
+        secret = read_text(path).strip()
+    except OSError as error:
+        raise ValueError(f"auth_key_file {path} cannot be read: {error.strerror}") from error
+    except UnicodeDecodeError:
+        raise ValueError(f"auth_key_file {path} is not UTF-8") from None  # the cause would quote a byte of the key
+    if not secret:
+        raise ValueError(f"auth_key_file {path} is empty")
+    return SecretStr(secret)
+
+
+def _network(value: object) -> IPv4Network | IPv6Network:
+    text = str(value).strip()
+    try:
+        network = ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError(f"{text[:80]!r} is not an address or a network, such as 10.0.0.5 or 10.0.0.0/8") from None
+    if "%" in text:
+        raise ValueError(f"{text[:80]!r} has a zone: leave out the % and what follows it")
+    if ip_interface(text).ip != network.network_address:
+        raise ValueError(f"{text} is ambiguous: write the network, {network}, or the address alone")
+    if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
+        raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
+    return network
+
+
+Networks = tuple[Annotated[IPv4Network | IPv6Network, BeforeValidator(_network)], ...]
+
+
+class PolicySettings(Section):
+    """Which members may serve, and what happens to the servers of members that are not alive."""
+
+    networks: Networks = Field(
+        (), description="Networks of the members that may serve, such as 10.0.0.0/8; empty allows all but loopback"
+    )
+    own_ports: tuple[Port, ...] = Field(
+        (),
+        description="Ports on which members may serve at addresses of the balancer's own machine, such as the port of "
+        "a web server that runs there. Its other ports are barred, and so are those on which the balancer itself "
+        "listens, even if listed here. For loopback addresses, networks decides",
+    )
+    hold_s: Seconds = Field(
+        60.0,
+        description="Time that the server of a failed member is kept, even if its health check fails. A server whose "
+        "check fails and has never passed is not kept",
+    )
+    max_hold_s: Seconds = Field(
+        600.0, description="Maximum time that the server of a failed member is kept while its health check passes"
+    )
+    guard_health_score: int = Field(
+        3,
+        ge=1,
+        le=8,
+        description="The isolation guard keeps the servers of failed members while the agent's health score, from 0 "
+        "(healthy) to 7, is at least this; 8 disables this",
+    )
+    guard_failed_ratio: float = Field(
+        0.5,
+        gt=0,
+        le=1,
+        description="The isolation guard assumes that this balancer is cut off, and keeps the servers of failed "
+        "members, if more than this ratio of a service's servers, and at least two of them, are failed or unseen",
+    )
+    flap_limit: int = Field(
+        5,
+        ge=0,
+        le=1000,
+        description="Suppress a member that returns after this many departures (it left, failed, or its tags took it "
+        "out of the traffic) within about one half-life; 0 disables damping",
+    )
+    flap_half_life_s: PositiveSeconds = Field(30.0, description="Half-life of a member's departures")
+    quarantine_hold_s: Seconds = Field(
+        600.0, description="Time that a server keeps its last valid line when its member no longer parses"
+    )
+    stale_after_s: Seconds = Field(
+        30.0,
+        description="Time without an answer of the agent after which this balancer is not ready; all servers stay in "
+        "service",
+    )
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        problems = (*(f"services: {problem}" for problem in self._problems_between_services()), *self._shared_ports())
-        if problems:
-            raise ValueError("; ".join(problems))
+        if self.max_hold_s < self.hold_s:
+            raise ValueError("max_hold_s is less than hold_s")
         return self
 
-    def _problems_between_services(self) -> Iterator[str]:
-        if not self.services:
-            yield "there is none"
-        if twice := _repeated(service.name for service in self.services):
-            yield f"the name {', '.join(twice)} is given twice"
-        if shared := _repeated(host.lower() for service in self.services for host in service.hosts):
-            yield f"the host {', '.join(shared)} is given twice"
-        over_http = [service for service in self.services if service.mode == "http"]
-        if unreachable := [service.name for service in over_http[1:] if not service.hosts]:
-            yield f"{', '.join(unreachable)} has no hosts, and only the first HTTP service may have none"
-        for each in (each for each in self.services if each.wait_for_server_s):
-            if (self.proxy.retries if each.retries is None else each.retries) == 0:
-                yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
-        if self.proxy.apply_mode == "reload" and (live := [each.name for each in self.services if each.is_adjusted]):
-            yield f"{', '.join(live)} has {SHARE_SETTINGS}: they need proxy.apply_mode to be runtime"
 
-    def _shared_ports(self) -> Iterator[str]:
-        """Yield a problem for each port of two keys: HAProxy would bind both, and clients reach either by chance."""
-        owners: dict[Endpoint, str] = {}
-        for key, text in self._binds():
-            others: dict[str, int] = {}
-            for at in bind_endpoints(text):
-                others.setdefault(owners.setdefault(at, key), at[1])
-            yield from (f"{key}: port {port} is {other}'s" for other, port in others.items() if other != key)
+class ProxySettings(Section):
+    """HAProxy: its program, files and sockets, and the values that the template uses."""
+
+    @field_validator(
+        "runtime_bind",
+        "syslog_socket",
+        "error_503_file",
+        "maxconn",
+        "user",
+        "group",
+        "chroot",
+        mode="before",
+    )
+    @classmethod
+    def _empty_is_none(cls, value: object) -> object:
+        return None if value == "" else value
+
+    binary: str = Field("haproxy", min_length=1, description="The haproxy program, as a name or a path")
+    config_file: FilePath = Field(
+        STATE / "haproxy.cfg", description="The configuration file that rosterd writes for HAProxy"
+    )
+    template_file: FilePath = Field(ETC / "haproxy.cfg.j2", description="The template of the configuration file")
+    state_dir: Path = Field(
+        STATE, description="The directory of the last known good configuration and template, and of the flight recorder"
+    )
+    master_socket: FilePath = Field(RUN / "master.sock", description="HAProxy's master socket (-S)")
+    runtime_socket: SocketPath = Field(RUN / "haproxy.sock", description="HAProxy's runtime socket")
+    user: Word | None = Field(None, description="The user that HAProxy switches to when root starts it")
+    group: Word | None = Field(None, description="The group that HAProxy switches to; it also owns the runtime socket")
+    chroot: Chroot | None = Field(
+        None,
+        description="The empty directory that confines HAProxy's worker when root starts HAProxy, or auto (from "
+        "HAProxy 3.4 on). The worker then looks for syslog_socket inside it; without the socket there, the access log "
+        "is lost",
+    )
+    http_bind: Word = Field(":80", description="Addresses that accept traffic, [address]:port, separated by commas")
+    stats_bind: Word = Field(":1936", description="Address of HAProxy's statistics page (path /)")
+    runtime_bind: LoopbackBind | None = Field(
+        None,
+        description="HAProxy's runtime API over TCP, such as 127.0.0.1:9999, on loopback only; empty turns it off. "
+        "Every user and program of this machine that connects to it controls HAProxy, without a password. rosterd "
+        "listens on it, relays lines to runtime_socket, and closes a connection that starts like HTTP, as that of a "
+        "web page does",
+    )
+    syslog_socket: SocketPath | None = Field(
+        Path("/dev/log"), description="Socket that receives the access log; empty turns the access log off"
+    )
+    error_503_file: PathWord | None = Field(
+        None,
+        description="A file with the response that clients get while a service has no server: a complete HTTP message, "
+        "with status line and headers",
+    )
+    maxconn: int | None = Field(None, ge=1, description="Maximum number of connections; if empty, HAProxy computes it")
+    retry_on: Literal["safe", "all", "none"] = Field(
+        "safe",
+        description="Which requests HAProxy retries on another server after the first one failed: those with a safe "
+        "method, all (a POST may run twice), or none. A connection that fails is always retried on another server",
+    )
+    retries: int | None = Field(
+        None,
+        ge=0,
+        le=100,
+        description="Maximum number of retries of a request, each on another server. The default is 1, so that a "
+        "request that crashes its server reaches two of them. It is 30 where only failed connections are retried: with "
+        'mode tcp, or `retry_on = "none"`',
+    )
+    trusted_proxies: Networks | None = Field(
+        None,
+        description="Networks of the proxies in front of this balancer, such as a CDN. Their forwarding headers "
+        "(X-Forwarded-*, X-Real-IP, Forwarded) are kept, and those of all other clients replaced. Without this key, "
+        "every client's X-Forwarded-For reaches the application, and X-Forwarded-Proto is always replaced",
+    )
+    accept_proxy_protocol: bool = Field(
+        False,
+        description="Expect the PROXY protocol (version 1 or 2) from `trusted_proxies` on the HTTP and HTTPS ports",
+    )
+    connect_timeout_s: PositiveSeconds = Field(
+        4.0, description="Timeout of a connection to a server; the default outlasts two lost SYN packets"
+    )
+    client_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a client that sends or accepts nothing")
+    server_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a server that sends or accepts nothing")
+    keep_alive_timeout_s: PositiveSeconds = Field(10.0, description="Timeout of an idle client connection")
+    hard_stop_after_s: PositiveSeconds = Field(
+        30.0,
+        description="Time that the requests of a service have to finish after a reload, unless the service has its own "
+        "`services.hard_stop_after_s`. The longest of these times is HAProxy's `hard-stop-after`",
+    )
+    keep_counters: bool = Field(
+        False,
+        description="Keep HAProxy's counters of requests, errors and bytes over reloads, for HAProxy 3.0 and newer; an "
+        "older one rejects the configuration. If false, they begin at zero after each reload",
+    )
+    stderr_file: FilePath | None = Field(
+        None,
+        description="File in which HAProxy's supervisor stores HAProxy's standard error. rosterd reads the reason of "
+        "a failed reload from it when HAProxy does not return one (2.6, or an HAProxy that exited). An HAProxy that "
+        "was started with -q writes nothing to it",
+    )
+    apply_mode: Literal["runtime", "reload"] = Field(
+        "runtime",
+        description="How rosterd applies changes of servers: over HAProxy's runtime socket, or by reloads alone",
+    )
+    drain_timeout_s: Seconds = Field(
+        30.0, description="Time that a leaving server has to finish its requests; then HAProxy closes their connections"
+    )
+    health_check_spread_s: PositiveSeconds = Field(
+        0.002,
+        description="Period over which HAProxy spreads the first health checks of new servers. A longer one avoids a "
+        "burst when HAProxy starts with thousands of servers; a new server waits up to this long for its traffic",
+    )
+    max_checks_per_s: int = Field(
+        250,
+        ge=1,
+        description="Maximum number of health checks a second, for all servers that are up together. If there would be "
+        "more, `check.interval_s` and `check.down_interval_s` of the services with the most checks are multiplied by "
+        "2, 4, 8 and so on",
+    )
+    socket_timeout_s: PositiveSeconds = Field(2.0, description="Timeout of one command on a socket of HAProxy")
+    validate_timeout_s: PositiveSeconds = Field(20.0, description="Timeout of `haproxy -c`")
+    reload_timeout_s: PositiveSeconds = Field(
+        20.0, description="Timeout of a reload, including the proof that HAProxy runs the new configuration"
+    )
+    observe_interval_s: PositiveSeconds = Field(
+        1.0,
+        description="Interval at which rosterd reads the state that HAProxy runs; up to 5 s where the answer takes "
+        "long, as with thousands of servers",
+    )
+
+    @field_validator("accept_proxy_protocol")
+    @classmethod
+    def _need_proxies(cls, accepts: bool, info: ValidationInfo) -> bool:  # noqa: FBT001  pydantic's signature
+        if accepts and not info.data.get("trusted_proxies", True):
+            raise ValueError("needs the networks that may send it: list them in proxy.trusted_proxies")
+        return accepts
+
+    @property
+    def server_state_file(self) -> Path:
+        """The file from which HAProxy takes the health of its servers at a reload, beside the configuration file."""
+        return self._beside_config_file(SERVER_STATE_SUFFIX)
+
+    @property
+    def hosts_file(self) -> Path:
+        """The map from host names to services, beside the configuration file."""
+        return self._beside_config_file(HOST_MAP_SUFFIX)
+
+    @property
+    def counters_file(self) -> Path:
+        """The file from which HAProxy takes its counters at a reload, beside the configuration file."""
+        return self._beside_config_file(COUNTERS_SUFFIX)
+
+    @property
+    def tls_dir(self) -> Path:
+        """The directory of the certificates that HAProxy reads, beside the configuration file."""
+        return self._beside_config_file(TLS_SUFFIX)
+
+    @property
+    def wait_script(self) -> Path:
+        """The Lua action by which a request waits for a server."""
+        return Path(__file__).parents[1] / "proxy" / "wait.lua"
+
+    @property
+    def wait_socket(self) -> str:
+        """The prefix of the abstract sockets behind which requests wait, unique to this balancer."""
+        return f"abns@rosterd-{blake2b(bytes(self.runtime_socket), digest_size=8).hexdigest()}"
+
+    def _beside_config_file(self, suffix: str) -> Path:
+        target = self.config_file.resolve()  # the target of a link, in whose directory the daemon may write
+        return target.with_name(f"{target.name}{suffix}")
 
 
-def _repeated(words: Iterable[str]) -> list[str]:
-    return sorted(word for word, times in Counter(words).items() if times > 1)
+class ReloadSettings(Section):
+    """When HAProxy is reloaded, and when the configuration file follows changes made at run time."""
+
+    debounce_s: Seconds = Field(0.1, description="Reload once nothing has changed for this long")
+    max_delay_s: Seconds = Field(1.0, description="Maximum delay of a reload after the first change")
+    min_interval_s: Seconds = Field(0.5, description="Minimum time between two reloads")
+    on_text: Literal["reload", "warn"] = Field(
+        "reload",
+        description="What rosterd does when a change of servers also changes other text of the configuration, such as "
+        "an ACL with their addresses, `backup` on all but the first, or the longer check intervals of "
+        "`max_checks_per_s`. `reload` reloads HAProxy; `warn` logs a warning, and the next reload applies the text",
+    )
+    max_old_workers: int = Field(
+        10, ge=1, description="Reloads wait while this many old workers still finish their connections"
+    )
+    min_free_memory_ratio: float = Field(
+        0.05,
+        ge=0,
+        le=1,
+        description="While less than this ratio of the machine's memory is available, reloads wait until no old worker "
+        "is left; 0 disables this",
+    )
+    file_debounce_s: Seconds = Field(
+        2.0, description="Write changes made at run time to the configuration file once nothing has changed for so long"
+    )
+    file_max_delay_s: Seconds = Field(
+        20.0, description="Maximum time after which a change made at run time is written to the configuration file"
+    )
+    backoff_first_s: PositiveSeconds = Field(1.0, description="First delay before a failed reload is retried")
+    backoff_max_s: PositiveSeconds = Field(60.0, description="Maximum delay before a failed reload is retried")
+
+
+class TlsSettings(Section):
+    """HTTPS for the clients of HTTP services. Renewed, new and removed certificates need no reload."""
+
+    @field_validator(
+        "certificates", "default_certificate", "hsts_max_age_s", "client_ca_file", "acme_challenge", mode="before"
+    )
+    @classmethod
+    def _empty_is_none(cls, value: object) -> object:
+        return None if value == "" else value
+
+    certificates: FilePath | None = Field(
+        None,
+        description="The folder of the certificates: `NAME.pem` or `NAME.crt` with the key inside or in `NAME.key`, "
+        "certbot's `live`, or lego's `certificates`. If set, HAProxy serves HTTPS. HAProxy reads copies of the valid "
+        "files, in a folder beside `proxy.config_file`",
+    )
+    default_certificate: FileName | None = Field(
+        None,
+        description="The file or subfolder in `certificates` for clients that request no host name, or one without a "
+        "certificate. If empty, the first valid one by name, `*.pem` before others",
+    )
+    bind: Word = Field(":443", description="Addresses that accept HTTPS, [address]:port, separated by commas")
+    min_version: Literal["1.2", "1.3"] = Field("1.2", description="Minimum version of TLS")
+    redirect: bool = Field(
+        True,
+        description="Redirect the clients of `proxy.http_bind` to HTTPS, once there is a certificate; if false, they "
+        "are served without TLS",
+    )
+    hsts_max_age_s: int | None = Field(
+        None,
+        ge=0,
+        description="Time for which browsers that have seen the site use HTTPS only (`Strict-Transport-Security`), "
+        "such as 31536000. 0 makes browsers forget it; without this key, HAProxy does not send the header",
+    )
+    http3: bool = Field(
+        False,
+        description="Serve HTTP/3 too, on the same ports over UDP, and announce it to browsers. An HAProxy without "
+        "QUIC, such as Debian 12's, serves only HTTP/1.1 and HTTP/2",
+    )
+    client_ca_file: PathWord | None = Field(
+        None,
+        description="A PEM file of authorities. If set, each client needs a certificate of one of them. HAProxy reads "
+        "the file at each reload",
+    )
+    acme_challenge: HostPort | None = Field(
+        None,
+        description="host:port of an ACME client, such as 127.0.0.1:8402. It gets the requests for "
+        "`/.well-known/acme-challenge/`, with which an authority validates host names",
+    )
+
+    @property
+    def is_on(self) -> bool:
+        """True if HAProxy serves HTTPS."""
+        return self.certificates is not None
+
+    @model_validator(mode="after")
+    def _ask_for_certificates(self) -> Self:
+        if self.model_fields_set and "certificates" not in self.model_fields_set:
+            raise ValueError("certificates is missing: it names the folder of PEM files, such as /etc/rosterd/tls")
+        return self
+
+
+class AdminSettings(Section):
+    """The read-only HTTP interface."""
+
+    @field_validator("socket_group", "tls_certificate_file", "tls_key_file", mode="before")
+    @classmethod
+    def _empty_is_none(cls, value: object) -> object:
+        return None if value == "" else value
+
+    listen: Listen = Field(ADMIN_LISTEN, description="host:port, or unix:PATH for a socket")
+    hosts: tuple[PlainHostName, ...] = Field(
+        (),
+        description="Host names that requests may use, such as the name of a container; addresses, `localhost` and "
+        "the name in listen are always accepted. A request with another `Host` gets 421, so that a web page cannot "
+        "read the interface through a host name of its own (DNS rebinding)",
+    )
+    socket_group: Word | None = Field(
+        None, description="The group that may use the unix socket; if empty, the daemon's own group"
+    )
+    tls_certificate_file: FilePath | None = Field(
+        None,
+        description="A PEM file with the certificate and its chain. If set, the interface accepts HTTPS only; use it "
+        "if listen is not a loopback address. A renewed certificate is used within 10 s",
+    )
+    tls_key_file: FilePath | None = Field(
+        None,
+        description="A PEM file with the certificate's key, without a passphrase. Not needed if tls_certificate_file "
+        "contains the key",
+    )
+
+    @field_validator("tls_certificate_file")
+    @classmethod
+    def _refuse_tls_on_a_unix_socket(cls, file: Path | None, info: ValidationInfo) -> Path | None:
+        if file is not None and info.data.get("listen", "").startswith(UNIX_PREFIX):
+            raise ValueError("listen is a unix socket, which has no TLS: leave this key out, or listen at host:port")
+        return file
+
+    @field_validator("tls_key_file")
+    @classmethod
+    def _refuse_key_without_certificate(cls, file: Path | None, info: ValidationInfo) -> Path | None:
+        if file is not None and "tls_certificate_file" in info.data and info.data["tls_certificate_file"] is None:
+            raise ValueError("there is no certificate for this key: name its file in tls_certificate_file")
+        return file
+
+
+class LogSettings(Section):
+    """What the daemon logs, and in which format."""
+
+    level: Literal["debug", "info", "warning", "error"] = Field(
+        "info", description="Minimum level of the events that are written"
+    )
+    format: Literal["auto", "json", "console"] = Field(
+        "auto", description="auto selects JSON, or console where standard error is a terminal"
+    )
+    event_names: Literal["auto", "current", "old"] = Field(
+        "auto",
+        description="Which name a [renamed event](upgrade.md#renamed) has in the log and in `/v1/events`. auto selects "
+        "old if the settings use any old key, and otherwise current",
+    )

@@ -1,8 +1,4 @@
-"""The types of settings' values, each with its validation.
-
-Pure. A valid value can be used without another check: text for HAProxy's configuration is one word, an address can be
-resolved, and a duration is in seconds, and positive where 0 would mean no limit.
-"""
+"""The types of settings' values, each with its validation."""
 
 from __future__ import annotations
 
@@ -12,11 +8,23 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
 from rosterd.model import Endpoint
 from rosterd.paths import UNIX_PREFIX
-from rosterd.serf.seed_list import parse_seed
+from rosterd.serf.seeds import parse_seed
+
+
+class Section(BaseModel):
+    """A section, which refuses unknown keys."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
+
+
+# The types of settings' values, each with its validation.
+#
+# Pure. A valid value can be used without another check: text for HAProxy's configuration is one word, an address can be
+# resolved, and a duration is in seconds, and positive where 0 would mean no limit.
 
 Seconds = Annotated[float, Field(ge=0, le=86400)]
 """A duration from 0 to a day."""

@@ -13,7 +13,7 @@ from itertools import count
 from typing import Literal, TypeAlias, get_args
 
 from rosterd.model import Change
-from rosterd.telemetry.limits import MAX_LISTED
+from rosterd.telemetry.events import MAX_LISTED
 
 Word: TypeAlias = Literal["agent", "failure", "file", "machine", "operator", "poll", "rejection", "reload"]
 """The triggers of a reconciliation; a bounded set, so that it can label a metric.

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from math import sqrt
 from typing import Final, NamedTuple
 
-from rosterd.model.counting import was_reset
+from rosterd.model.running import was_reset
 
 WINDOW_S: Final = 10.0
 MIN_ERRORS: Final = 5

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import TYPE_CHECKING, ClassVar
 
-from rosterd.config.blueprint import is_of_blueprint
+from rosterd.config.revision import is_of_blueprint
 from tests.soak.faults.fault import Fault
 from tests.soak.schedule import Part
 

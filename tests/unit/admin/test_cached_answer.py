@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from rosterd.admin.cached_answer import CachedAnswer
+from rosterd.admin.cache import CachedAnswer
 
 
 class State:

@@ -14,10 +14,10 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.http.connections import MAX_STREAMS
 from rosterd.admin.http.contract import STREAM
+from rosterd.admin.http.listener import MAX_STREAMS
 from rosterd.admin.server import serving
-from rosterd.telemetry.event_buffer import EventBuffer
+from rosterd.telemetry.events import EventBuffer
 from tests.support.insight import insight
 from tests.support.loopback import free_port
 from tests.support.reports import EARLY

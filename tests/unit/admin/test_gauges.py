@@ -10,11 +10,11 @@ from prometheus_client import Metric
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as from_openmetrics
 from prometheus_client.parser import text_string_to_metric_families as from_text
 
-from rosterd.admin.gauges import OPENMETRICS, TEXT, MetricsCollector, format_for
+from rosterd.admin.metrics import OPENMETRICS, TEXT, MetricsCollector, format_for
 from rosterd.admin.server import serving
 from rosterd.api.overview import overview_of
 from rosterd.model import Change, SetWeight, Transition
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from tests.support.insight import insight
 from tests.support.loopback import free_port
 from tests.support.reports import OLD_WORKER, at_work

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from rosterd.admin.old_workers import read_old_workers
+from rosterd.admin.sources import read_old_workers
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from rosterd.admin.http.pace import Pace
+from rosterd.admin.http.connection import RateLimiter
 from rosterd.admin.server import OPENAPI, application
 from rosterd.api.explain import explanation
 from rosterd.api.status import ready_answer
@@ -37,7 +37,7 @@ def objects(value: object) -> Iterator[dict[str, Any]]:
 
 def test_every_path_is_described() -> None:
     """Every described path exists and allows only GET."""
-    app = application(insight(lambda: EARLY), Pace(time.monotonic), hosts=None, max_streams=1)
+    app = application(insight(lambda: EARLY), RateLimiter(time.monotonic), hosts=None, max_streams=1)
     routes = {
         (route.resource.canonical, route.method)
         for route in app.router.routes()

@@ -11,7 +11,7 @@ import pytest
 
 from rosterd.admin.page import MAX_SERVERS, MAX_SERVICES, Beside, render, search_in
 from rosterd.admin.server import serving
-from rosterd.api.remedies import REMEDIES
+from rosterd.api.problems import REMEDIES
 from tests.page.scenes import HOSTILE, balancers, changed, event, quiet, server, service, troubled
 from tests.support.answers import status_answer
 from tests.support.insight import insight

@@ -14,22 +14,20 @@ from typing import Any, Final, NamedTuple
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.admin.gauges import TEXT, MetricsCollector
-from rosterd.admin.overviews import Overviews
-from rosterd.admin.table_answers import MemberTable, StatusTable
-from rosterd.api.overview import Follower, overview_of
-from rosterd.api.schema import Members, Status
-from rosterd.api.selection import EVERYTHING, Selection
-from rosterd.api.volatile import without_volatile
+from rosterd.admin.metrics import TEXT, MetricsCollector
+from rosterd.admin.sources import Overviews
+from rosterd.admin.tables import MemberTable, StatusTable
+from rosterd.api.overview import EVERYTHING, Follower, Selection, overview_of
+from rosterd.api.schema import Members, Status, without_volatile
 from rosterd.compat import with_old_fields
 from rosterd.members.table import EMPTY, advance
 from rosterd.model import AdminState, Desired, MemberRecord, Running, RunningServer, Server
 from rosterd.model.fingerprint import of_desired, of_running
-from rosterd.policy import Lines, View, decide
+from rosterd.policy import PolicyInput, ServersByBackend, decide
 from rosterd.proxy.runtime_api.stats import NOT_ASKED
 from rosterd.reconcile.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from tests.support.answers import members_answer, status_answer
 from tests.support.insight import insight
 from tests.support.members import EVERY_NAME, clusters
@@ -39,7 +37,7 @@ from tools.openapi import without_old_fields
 OTHERS = ServiceSettings(name="others", match={"role": "other"})
 
 
-NO_LINES: Final[Lines] = {}
+NO_LINES: Final[ServersByBackend] = {}
 OWN = RunningServer("own", 1, None, 80, 1, AdminState.READY, up=True, checked=True)
 
 
@@ -82,7 +80,7 @@ def reports_of(steps: Sequence[Step]) -> Iterator[Report]:
     for number, step in enumerate(steps, 1):
         now = 30.0 * number
         table, _ = advance(table, step.members, now, served=EVERY_NAME)
-        view = View(served=lines, answering={}, health_score=0)
+        view = PolicyInput(served=lines, answering={}, health_score=0)
         decision = decide(table, step.services, view, PolicySettings(), now)
         lines = decision.lines
         wanted = zip(decision.backends[0].servers, step.health, strict=False)

@@ -13,14 +13,13 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.insight import Insight
-from rosterd.admin.overviews import Overviews
 from rosterd.admin.server import serving
-from rosterd.admin.table_answers import StatusTable
+from rosterd.admin.sources import DataSources, Overviews
+from rosterd.admin.tables import StatusTable
 from rosterd.compat import with_old_fields
 from rosterd.model import Desired
 from rosterd.model.fingerprint import of_desired
-from rosterd.policy import View, decide
+from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.settings import PolicySettings
 from tests.support.answers import members_answer, status_answer
@@ -34,7 +33,7 @@ MANY = 4_000
 
 
 @asynccontextmanager
-async def session_with(source: Insight) -> AsyncIterator[aiohttp.ClientSession]:
+async def session_with(source: DataSources) -> AsyncIterator[aiohttp.ClientSession]:
     """Serve on loopback, and yield a client session."""
     listen = f"127.0.0.1:{free_port()}"
     async with aiohttp.ClientSession(f"http://{listen}") as session, serving(listen, source):
@@ -108,7 +107,7 @@ async def test_event_loop_runs_while_the_first_status_of_many_servers_is_made() 
     """States, digests and rows are made in slices."""
     table = table_of(*(record(f"web-{n}", f"10.1.{n // 250}.{n % 250 + 1}") for n in range(MANY)))
     service = NODES.model_copy(update={"max_servers": MANY})
-    view = View(served={}, answering={}, health_score=0)
+    view = PolicyInput(served={}, answering={}, health_score=0)
     decision = decide(table, (service,), view, PolicySettings(), 0)
     desired = of_desired(Desired("x", decision.backends, ""), 0, None)
     report = replace(REPORT, table=table, decision=decision, services=(service,), desired=desired)

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from rosterd.admin.uncached_answers import UncachedAnswers
+from rosterd.admin.cache import UncachedAnswers
 
 
 async def test_answers_are_made_one_after_the_other_outside_the_event_loop() -> None:

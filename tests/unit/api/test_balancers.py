@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, own_state
 from rosterd.api.schema import Balancers
-from rosterd.model.balancer import BalancerState
+from rosterd.model.member import BalancerState
 from tests.support.members import record, table_of
 from tests.support.reports import at_work
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from rosterd.api.certificates import MAX_FILES, certificates_answer, certificates_line
-from rosterd.api.troubles import Trouble, troubles_of
-from rosterd.certificates.certificate import CertificateFile
+from rosterd.api.problems import Trouble, troubles_of
+from rosterd.certificates.changes import CertificateFile
 from tests.page.scenes import quiet, service
 
 NOW = 1_800_000_000.0

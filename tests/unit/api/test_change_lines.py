@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from rosterd.api.change_lines import changes
+from rosterd.api.wording import changes
 from tests.page.scenes import changed, event, joined
 
 MANY = 1000

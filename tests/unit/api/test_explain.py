@@ -13,7 +13,7 @@ from rosterd.api.explain import explanation
 from rosterd.errors import SettingsError
 from rosterd.model import AdminState, MemberRecord, Running, RunningServer
 from rosterd.model.running import CheckFailure
-from rosterd.policy import View, decide
+from rosterd.policy import PolicyInput, decide
 from rosterd.reconcile.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.weights.effective import Facts, weigh
@@ -25,10 +25,10 @@ NODES = ServiceSettings(name="nodes", max_servers=2)
 LIMITS = PolicySettings(networks=(ip_network("10.0.0.0/8"),))
 
 
-EMPTY = View(served={}, answering={}, health_score=0)
+EMPTY = PolicyInput(served={}, answering={}, health_score=0)
 
 
-def report(*records: MemberRecord, view: View = EMPTY, runs: Mapping[str, Any] | None = None) -> Report:
+def report(*records: MemberRecord, view: PolicyInput = EMPTY, runs: Mapping[str, Any] | None = None) -> Report:
     """Return the report of a daemon that knows these members.
 
     HAProxy runs what was decided; `runs` has other fields of these servers there, None for one that it lacks.
@@ -57,8 +57,8 @@ def report(*records: MemberRecord, view: View = EMPTY, runs: Mapping[str, Any] |
 
 WEB = record("web-1")
 DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}
-MANUAL = View(served={}, answering={}, health_score=0, by_hand={("nodes", "web-1"): AdminState.MAINT})
-FLAPS = View(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
+MANUAL = PolicyInput(served={}, answering={}, health_score=0, by_hand={("nodes", "web-1"): AdminState.MAINT})
+FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
 
 REASONS = {

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from rosterd.api.old_workers import MAX_SESSIONS, old_workers_answer, old_workers_lines
-from rosterd.api.schema.haproxy import OldWorker as OldWorkerAnswer
-from rosterd.proxy.runtime_api.old_sessions import OldWorker
+from rosterd.api.schema import OldWorker as OldWorkerAnswer
+from rosterd.proxy.runtime_api.master import OldWorker
 from tests.support.reports import OLD_WORKER
 
 

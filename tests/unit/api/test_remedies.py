@@ -7,16 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.api import troubles
-from rosterd.api.remedies import REMEDIES, remedy_for
-from rosterd.api.troubles import Trouble, troubles_of
+from rosterd.api import problems as troubles
+from rosterd.api.problems import REMEDIES, Trouble, remedy_for, troubles_of
 from rosterd.cli import app
 from tests.page.scenes import quiet, service, troubled
 from tests.support.command_line import command_names
 from tools.markdown import Page
 
 GUIDE = Page(Path(__file__).parents[3] / "docs" / "troubleshooting.md")
-KINDS = {value for name, value in vars(troubles).items() if name.isupper() and isinstance(value, str)}
+KINDS = {value for name, value in vars(troubles).items() if name.isupper() and name[0] != "_" and isinstance(value, str)}
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS - {troubles.OPEN_GOSSIP}))

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.api.selection import MAX_LIMIT, Selection, WrongParameter, cut, selection_of
+from rosterd.api.overview import MAX_LIMIT, Selection, WrongParameter, cut, selection_of
 
 NAMES = st.sets(st.text("abc", min_size=1, max_size=3), max_size=8).map(sorted)
 

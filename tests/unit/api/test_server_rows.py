@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from rosterd.api.troubles import troubles_of
+from rosterd.api.problems import troubles_of
 from tests.support.answers import status_answer
 from tests.support.reports import RUNNING, SEEN, at_work
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from rosterd.api import members, schema, server_rows
-from rosterd.api.schema import Members, Status
-from rosterd.api.volatile import volatile_fields, without_volatile
+from rosterd.api import members, schema
+from rosterd.api import status as server_rows
+from rosterd.api.schema import Members, Status, volatile_fields, without_volatile
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
 from tests.support.answers import members_answer, status_answer
 from tests.support.reports import TRAFFIC, at_work

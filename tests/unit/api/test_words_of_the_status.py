@@ -7,10 +7,8 @@ from typing import Any
 import pytest
 
 from rosterd import hold_reasons
-from rosterd.api.service_lines import listed_services
-from rosterd.api.troubles import Trouble, troubles_of
-from rosterd.api.verdicts import health_of
-from rosterd.api.wording import Mood, duration, reachability
+from rosterd.api.problems import Trouble, health_of, troubles_of
+from rosterd.api.wording import Mood, duration, listed_services, reachability
 from rosterd.model import Status
 from rosterd.policy import hold
 from tests.page.scenes import Json, quiet, server, service, troubled

@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.certificates.certificate import BadCertificate, Certificate, CertificateFile
 from rosterd.certificates.changes import (
+    BadCertificate,
+    Certificate,
+    CertificateFile,
     CopyChange,
     Loaded,
     changes_of_copies,

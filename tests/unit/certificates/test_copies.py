@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from rosterd.certificates.changes import changes_of_copies, path_of
-from rosterd.certificates.copies import read_copies, write_copies
+from rosterd.certificates.keeper import read_copies, write_copies
 from rosterd.certificates.pem import read_certificate
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from tests.support.authority import authority

@@ -10,7 +10,7 @@ import pytest
 from rosterd.certificates import folder
 from rosterd.certificates.admission import Admission
 from rosterd.certificates.changes import changes_of_copies, path_of
-from rosterd.certificates.copies import write_copies
+from rosterd.certificates.keeper import write_copies
 from rosterd.certificates.pem import read_certificate
 from rosterd.errors import SettingsError
 from rosterd.settings import ProxySettings, Settings, TlsSettings

@@ -9,9 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rosterd.certificates.certificate import Certificate
-from rosterd.certificates.copies import read_copies
-from rosterd.certificates.keeper import CertificateKeeper
+from rosterd.certificates.changes import Certificate
+from rosterd.certificates.keeper import CertificateKeeper, read_copies
 from rosterd.errors import ProxyUnreachable
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from rosterd.certificates.certificate import BadCertificate
+from rosterd.certificates.changes import BadCertificate
 from rosterd.certificates.pem import read_certificate, stand_in
 from tests.support.authority import authority
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.admin_address import admin_of, checked_admin_of
+from rosterd.cli.queries import admin_of, checked_admin_of
 from rosterd.errors import SettingsError
 
 

@@ -8,10 +8,9 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rosterd.cli.dry_run_shares import with_shares
+from rosterd.cli.dry_run import with_shares
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer, Runtime, Server, SetWeight
-from rosterd.reconcile.planning.diff import compare
-from rosterd.reconcile.planning.runtime_step import Means
+from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.settings import ServiceSettings
 from tests.support.members import record, table_of
 
@@ -26,7 +25,7 @@ def plan(seen: RunningServer, settings: Mapping[str, float] = NONE, weight: int 
     service = ServiceSettings.model_validate({"name": "shop", **settings})
     running = Running("3.0", 1, "a", {"shop": {"web": seen}}, {})
     desired = Desired("a", (Backend("shop", (replace(WEB, weight=weight),)),), "")
-    return compare(with_shares(desired, running, (service,), {}, STATUS), running, Means())
+    return compare(with_shares(desired, running, (service,), {}, STATUS), running, PlanningContext())
 
 
 @pytest.mark.parametrize(
@@ -57,4 +56,4 @@ def test_measured_order_of_zones_is_no_difference() -> None:
     running = Running("3.0", 1, "a", {"shop": seen}, {})
     desired = Desired("a", (Backend("shop", (near, far)),), "")
     found = with_shares(desired, running, (service,), table_of(own).entries, status)
-    assert compare(found, running, Means()) == Nothing()
+    assert compare(found, running, PlanningContext()) == Nothing()

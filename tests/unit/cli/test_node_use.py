@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.cli.node_use import AgentAccess, Waiter
 from rosterd.errors import NodeInUse
-from rosterd.model.balancer import ServerUse
+from rosterd.model.member import ServerUse
 from rosterd.serf.server_use_query import answer_of
 from tests.support.serf_fake import FakeAgent, FakeMember
 

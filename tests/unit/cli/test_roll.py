@@ -14,7 +14,7 @@ import pytest
 from rosterd.cli.node_use import AgentAccess, Waiter
 from rosterd.cli.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
-from rosterd.model.balancer import ServerUse
+from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
 from rosterd.serf.server_use_query import answer_of
 from tests.support.serf_fake import FakeAgent, FakeMember

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.cli.admin_address import AdminAddress
+from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top_layout import LastAnswer, picture, with_others
 from tests.page.scenes import Json, changed, event, joined, quiet, server, service, troubled
 

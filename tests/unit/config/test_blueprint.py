@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from rosterd.config.blueprint import Blueprint, is_of_blueprint, template_servers_in
+from rosterd.config.revision import ConfigRevision, is_of_blueprint, template_servers_in
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
@@ -19,7 +19,7 @@ def template(source: str) -> Template:
     return compile_template(f"{source}\nglobal\n    description rosterd:{{{{ structure }}}}\n", "t.j2")
 
 
-def blueprint(source: str) -> Blueprint:
+def blueprint(source: str) -> ConfigRevision:
     """Return a blueprint with this template."""
     return blueprint_of(Settings(), template(source))
 

@@ -12,11 +12,10 @@ import pytest
 from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
-from rosterd.config.blueprint import Blueprint
 from rosterd.config.edits import Edits
-from rosterd.config.files import Sources
+from rosterd.config.files import FileChange, Sources
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
-from rosterd.config.settling import FileChange
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed
 from rosterd.settings import Settings
@@ -183,7 +182,7 @@ async def test_edit_that_could_not_be_rendered_for_lack_of_memory_is_retried(edi
     """The operator does not edit the file again, and the failures are logged as one error."""
     failures = iter([RenderFailed("no memory"), RenderFailed("no memory")])
 
-    async def combine(settings: Settings, template: Template) -> Blueprint:
+    async def combine(settings: Settings, template: Template) -> ConfigRevision:
         for error in failures:
             raise error
         return await combine_in_process(settings, template)

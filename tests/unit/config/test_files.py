@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.config.files import Sources, looks_of
-from rosterd.config.good_template import GoodTemplate
+from rosterd.config.last_good import GoodTemplate
 from rosterd.config.template import MAX_SOURCE
 from rosterd.config.template_engine import compiled
 from rosterd.errors import SettingsError, TemplateError

@@ -7,11 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.blueprint import Blueprint
 from rosterd.config.files import Sources
-from rosterd.config.first_rollout import first_rollout
-from rosterd.config.good_template import GoodTemplate
+from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.settings import ProxySettings, Settings
@@ -26,7 +25,7 @@ class RecordingRenderer(Renderer):
         super().__init__()
         self.template_names: list[str] = []
 
-    async def blueprint(self, settings: Settings, template: Template) -> Blueprint:
+    async def blueprint(self, settings: Settings, template: Template) -> ConfigRevision:
         """Record the template's name and make the blueprint."""
         self.template_names.append(template.label)
         return await super().blueprint(settings, template)

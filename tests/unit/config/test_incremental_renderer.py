@@ -7,11 +7,11 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
-from rosterd.proxy.config_text.server_lines import ServerLines
+from rosterd.proxy.config_text.parser import ServerLines
 from rosterd.settings import ServiceSettings, Settings
 from tests.fixtures.render.record import TREE
 from tests.support.rendering import WHOLE_TEMPLATE, InProcessRenderer, blueprint_of, compile_template

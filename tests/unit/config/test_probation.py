@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.config.blueprint import Blueprint
-from rosterd.config.probation import MIN_LIFE_S, Probation
+from rosterd.config.revision import ConfigRevision
+from rosterd.config.rollout import MIN_LIFE_S, Probation
 from rosterd.settings import Settings
 from tests.support.loop import blueprint
 
@@ -13,12 +13,12 @@ SHORT, LONG = MIN_LIFE_S - 0.1, MIN_LIFE_S
 
 
 @pytest.fixture(scope="module")
-def before() -> Blueprint:
+def before() -> ConfigRevision:
     """Return the blueprint before the edit."""
     return blueprint(Settings())
 
 
-def blueprint_after_lives(before: Blueprint | None, *seconds: float) -> Blueprint | None:
+def blueprint_after_lives(before: ConfigRevision | None, *seconds: float) -> ConfigRevision | None:
     """Return the blueprint to restore after the last exit of HAProxy.
 
     Its first life begins with the reload of the edit.
@@ -33,22 +33,22 @@ def blueprint_after_lives(before: Blueprint | None, *seconds: float) -> Blueprin
     return found
 
 
-def test_blueprint_before_the_edit_is_restored_after_two_short_lives(before: Blueprint) -> None:
+def test_blueprint_before_the_edit_is_restored_after_two_short_lives(before: ConfigRevision) -> None:
     assert blueprint_after_lives(before, SHORT, SHORT) is before
     assert blueprint_after_lives(before, 0.0, 0.0) is before
 
 
-def test_single_exit_after_an_edit_restores_nothing(before: Blueprint) -> None:
+def test_single_exit_after_an_edit_restores_nothing(before: ConfigRevision) -> None:
     """The exit may be a restart by the operator."""
     assert blueprint_after_lives(before, SHORT) is None
 
 
 @pytest.mark.parametrize("seconds", [(LONG, SHORT, SHORT), (SHORT, LONG, SHORT), (SHORT, LONG)])
-def test_long_life_ends_the_probation(before: Blueprint, seconds: tuple[float, ...]) -> None:
+def test_long_life_ends_the_probation(before: ConfigRevision, seconds: tuple[float, ...]) -> None:
     assert blueprint_after_lives(before, *seconds) is None
 
 
-def test_probation_ends_while_haproxy_is_still_alive(before: Blueprint) -> None:
+def test_probation_ends_while_haproxy_is_still_alive(before: ConfigRevision) -> None:
     """The daemon observes HAProxy less often after the probation."""
     probation = Probation()
     probation.begin(before, 1000.0)
@@ -58,7 +58,7 @@ def test_probation_ends_while_haproxy_is_still_alive(before: Blueprint) -> None:
     assert probation.replaced is None
 
 
-def test_second_exit_without_a_life_in_between_is_not_counted(before: Blueprint) -> None:
+def test_second_exit_without_a_life_in_between_is_not_counted(before: ConfigRevision) -> None:
     probation = Probation()
     probation.begin(before, 1000.0)
     assert [probation.note_end(1001.0), probation.note_end(1002.0)] == [None, None]

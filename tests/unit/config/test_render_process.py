@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
-from rosterd.config.blueprint import trial_of
+from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS
 from rosterd.config.render_process import serve
-from rosterd.config.render_protocol import LENGTH, MISTAKE, TEXTS
+from rosterd.config.revision import trial_of
 from rosterd.config.template import MAX_FRAME, Template
 from rosterd.config.template_types import Variables
 from rosterd.settings import Settings

@@ -17,7 +17,7 @@ from rosterd.config.template import MAX_FRAME, Template
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import variables
 from rosterd.errors import RenderFailed, TemplateError
-from rosterd.policy import View
+from rosterd.policy import PolicyInput
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from tests.support.members import record, table_of
 from tests.support.rendering import InProcessRenderer, outcome_of, rendering_processes
@@ -123,7 +123,7 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     """Tests of the loop render without a separate process."""
     source = "{% for server in services[0].servers %}server {{ server.name }}\n{% endfor %}"
     blueprint = await renderer.blueprint(Settings(), Template("t.j2", MARK + source))
-    view, in_process = View(served={}, answering={}, health_score=0), InProcessRenderer()
+    view, in_process = PolicyInput(served={}, answering={}, health_score=0), InProcessRenderer()
     outcome = outcome_of(table_of(record("web-1")), blueprint, view, 0.0)
     assert outcome.desired == await renderer.desired(blueprint, outcome.decision.backends)
     with_servers, without, nodes = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.settings import Settings
@@ -17,7 +17,7 @@ def template(source: str) -> Template:
     return compile_template(f"{source}\ndescription rosterd:{{{{ structure }}}}\n", "t.j2")
 
 
-def blueprint(source: str) -> Blueprint:
+def blueprint(source: str) -> ConfigRevision:
     """Return a blueprint with this template."""
     return blueprint_of(Settings(), template(source))
 
@@ -243,7 +243,7 @@ steps = st.lists(st.sampled_from([A, B, C, "prove", "reject", "shelve"]), max_si
 
 @given(st.sampled_from([A, B]), st.sampled_from([None, A, B]), steps)
 def test_a_blueprint_is_always_in_force(
-    candidate: Blueprint, good: Blueprint | None, taken: list[Blueprint | str]
+    candidate: ConfigRevision, good: ConfigRevision | None, taken: list[ConfigRevision | str]
 ) -> None:
     """This holds after any edits, proofs and refusals.
 
@@ -253,7 +253,7 @@ def test_a_blueprint_is_always_in_force(
     for now, step in enumerate(taken):
         tried = rollout.in_force(now)
         match step:
-            case Blueprint():
+            case ConfigRevision():
                 rollout.propose(step)
             case "prove":
                 rollout.prove(tried)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.settling import (
+from rosterd.config.files import (
     ABSENT_QUIET_S,
     MAX_WAIT_S,
     OPEN_QUIET_S,

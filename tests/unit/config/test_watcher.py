@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.settling import FileChange
-from rosterd.config.watcher import Watcher
+from rosterd.config.edits import Watcher
+from rosterd.config.files import FileChange
 
 WITHIN_S = 60.0
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from rosterd.serf.balancer_query import QUERY
-from rosterd.serf.rpc_call import ask_balancers
+from rosterd.serf.rpc import ask_balancers
 from tests.support.serf_fake import Body, FakeAgent, FakeMember
 
 WITHIN_S = 20.0

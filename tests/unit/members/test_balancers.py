@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
-from rosterd.members.balancers import UNKNOWN, balancers_of
-from rosterd.members.table import EMPTY
+from rosterd.members.table import EMPTY, UNKNOWN, balancers_of
 from rosterd.model import MemberRecord
 from tests.support.members import record, table_of
 

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from rosterd.members.damped_members import DampedMembers
 from rosterd.members.flap_damping import (
     MAX_PENALTIES,
     MIN_POINTS,
+    DampedMembers,
     Key,
     Penalties,
     Penalty,
@@ -23,7 +23,7 @@ from rosterd.members.flap_damping import (
 from rosterd.members.table import EMPTY, Table, advance
 from rosterd.model import MemberRecord
 from rosterd.model.layered import MAX_CHANGES
-from rosterd.policy import Lines, View, decide
+from rosterd.policy import PolicyInput, ServersByBackend, decide
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record, table_of
 
@@ -325,11 +325,11 @@ _MAX_CHANGES = 100
 def test_number_of_changes_of_a_server_is_bounded_for_any_tags(sequence: list[dict[str, str]]) -> None:
     """Beside a server that answers, its line changes at most a hundred times, although its tags change all the time."""
     history, now, changes = History(), 0.0, 0
-    lines: Lines = {}
+    lines: ServersByBackend = {}
     steady = record("web-2", "10.0.0.2")
     for tags in sequence:
         history.receives(now, record("web-1", **tags), steady)
-        view = View(
+        view = PolicyInput(
             served=lines,
             answering={("nodes", "web-2"): True, ("nodes", "web-1"): True},
             health_score=0,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.members.matching import Matching
+from rosterd.members.table import Matching
 from rosterd.settings import ServiceSettings
 
 _TAGS = st.dictionaries(st.sampled_from(["role", "app", "zone"]), st.sampled_from(["a", "b"]))

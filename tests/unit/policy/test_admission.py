@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.model import AdminState, MemberRecord
-from rosterd.policy import Damped, Decision, View, decide
+from rosterd.policy import Damped, Decision, PolicyInput, decide
 from tests.support.deciding import LIMITS, NODES, VIEW, names, server, web
 from tests.support.members import record, table_of
 
@@ -31,7 +31,7 @@ class TestFlapping:
         before = decide(known, (NODES,), VIEW, LIMITS, 0)
         answering = {("nodes", name): name not in down for name in ("web-2", "web-3")}
         damped_until = {"web-1": 50.0}
-        view = View(
+        view = PolicyInput(
             served=before.lines,
             answering=answering,
             health_score=0,
@@ -106,7 +106,7 @@ class TestFlapping:
     def test_damped_member_is_admitted_if_all_others_were_taken_out_on_haproxy(self) -> None:
         """An operator has drained the others, so they take no traffic either."""
         lines = decide(table_of(web(2)), (NODES,), VIEW, LIMITS, 0).lines
-        view = View(
+        view = PolicyInput(
             served=lines,
             answering={},
             health_score=0,

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Server
-from rosterd.policy.check_pace import paced
+from rosterd.policy.check_interval import paced
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings, Settings
 
 NUMBERS = st.integers(0, 3000)

@@ -10,8 +10,8 @@ import pytest
 
 from rosterd.members.table import EMPTY, advance, inherit
 from rosterd.model import AdminState, MemberRecord, Server
-from rosterd.policy import Displaced, View, decide
-from rosterd.policy.endpoint_history import EndpointUse
+from rosterd.policy import Displaced, PolicyInput, decide
+from rosterd.policy.inputs import EndpointUse
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import LIMITS, NODES, VIEW, Balancer, names, web
 from tests.support.members import forms_of, record, table_of
@@ -90,7 +90,7 @@ class TestConflicts:
             for name, number, weight in (("a", 1, 0), ("b", 2, 100))
         )
         table, _ = advance(inherit(["a", "b"], 0.0), reported, 1.0, served=["a", "b"])
-        view = View(served={"nodes": {"a": draining, "b": serving}}, answering={}, health_score=0)
+        view = PolicyInput(served={"nodes": {"a": draining, "b": serving}}, answering={}, health_score=0)
         decision = decide(table, (NODES,), view, LIMITS, 1.0)
         assert decision.lines == {"nodes": {"b": serving}}
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance
 from rosterd.model import Member, MemberRecord, Server, Status
-from rosterd.policy import LARGEST_ID, Decision, View, decide
+from rosterd.policy import LARGEST_ID, Decision, PolicyInput, decide
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NODES, served_by, web
 from tests.support.members import STATUSES, clusters, record
@@ -66,7 +66,11 @@ class Moment:
     def decide_with(self, served: Mapping[str, Mapping[str, Server]], table: Table) -> Decision:
         """Decide at this moment, but with other lines or another table."""
         return decide(
-            table, SERVICES, View(served=served, answering=self.answering, health_score=self.score), LIMITS, self.now
+            table,
+            SERVICES,
+            PolicyInput(served=served, answering=self.answering, health_score=self.score),
+            LIMITS,
+            self.now,
         )
 
 
@@ -208,7 +212,7 @@ def test_each_service_reports_its_own_exceptions() -> None:
     )
     members = web(1), web(2), web(3), web(4), record("rival", "10.0.0.1"), record("local", "127.0.0.1")
     table, _ = advance(EMPTY, members, 0.0, served=())
-    view = View(served={}, answering={}, health_score=0, damped_until={"web-4": 9.0})
+    view = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-4": 9.0})
     decision = decide(table, services, view, LIMITS, 1.0)
     assert [(each.service, each.name) for each in decision.damped] == [("nodes", "web-4"), ("again", "web-4")]
     assert [(each.service, each.name) for each in decision.barred] == [("nodes", "local"), ("again", "local")]

@@ -9,14 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Server
-from rosterd.policy import endpoint_history
-from rosterd.policy.endpoint_history import MAX_NAMES, EndpointHistory, EndpointUse, EndpointUses, Lines
+from rosterd.policy import inputs as endpoint_history
+from rosterd.policy.inputs import MAX_NAMES, EndpointHistory, EndpointUse, EndpointUses, ServersByBackend
 
 AT = IPv4Address("10.0.0.1")
 ENDPOINT = ("nodes", AT, 80)
 
 
-def lines(name: str = "", weight: int = 100) -> Lines:
+def lines(name: str = "", weight: int = 100) -> ServersByBackend:
     """Return the lines of a service with this one server, or without servers if the name is empty."""
     return {"nodes": {name: Server(name, 1, AT, 80, weight, AdminState.READY)} if name else {}}
 
@@ -26,10 +26,10 @@ class Past:
 
     def __init__(self, max_hold_s: float = 60) -> None:
         self._history = EndpointHistory()
-        self._served: Lines = {}
+        self._served: ServersByBackend = {}
         self._max_hold_s = max_hold_s
 
-    def serve(self, served: Lines, now: float) -> EndpointUses:
+    def serve(self, served: ServersByBackend, now: float) -> EndpointUses:
         """Serve these lines from now on."""
         self._history = self._history.after(self._served, served, self._max_hold_s, now)
         self._served = served

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.members.table import inherit
 from rosterd.model import AdminState, Server
-from rosterd.policy import View, decide
+from rosterd.policy import PolicyInput, decide
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, NODES, Balancer, names, web
 from tests.support.members import record, table_of
@@ -38,7 +38,7 @@ class TestGuard:
         """The server had no traffic in this service that could be kept. It may have answered in another service."""
         table = table_of(web(1, "failed"))
         line = Server("web-1", 1, IPv4Address("10.0.0.1"), 3000, 100, AdminState.READY)
-        view = View(served={"nodes": {"web-1": line}}, answering={}, health_score=0, agent_answers=False)
+        view = PolicyInput(served={"nodes": {"web-1": line}}, answering={}, health_score=0, agent_answers=False)
         never = replace(view, answered=frozenset({("other", "web-1")}))
         once = replace(view, answered=frozenset({("nodes", "web-1")}))
         assert [decide(table, (NODES,), each, LIMITS, 1.0).guard for each in (never, once)] == [
@@ -51,7 +51,7 @@ class TestGuard:
         line = Server("web-1", 1, IPv4Address("10.0.0.1"), 3000, 100, AdminState.READY)
         served = {"nodes": {name: replace(line, name=name) for name in ("web-1", "web-2", "web-3")}}
         for agent_answers in (True, False):
-            view = View(served=served, answering={}, health_score=0, agent_answers=agent_answers)
+            view = PolicyInput(served=served, answering={}, health_score=0, agent_answers=agent_answers)
             assert decide(table_of(web(1)), (NODES,), view, LIMITS, 1.0).guard == ""
 
     @pytest.mark.parametrize("status", ["leaving", "left"])
@@ -144,14 +144,14 @@ class TestOverride:
         engaged = balancer.decides(1 + HOLD)
         assert names(engaged) == ["web-1", "web-2", "web-3"]
         answering = {**balancer.answering, ("nodes", "web-3"): True}
-        view = View(served=engaged.lines, answering=answering, health_score=0, guard_overridden=True)
+        view = PolicyInput(served=engaged.lines, answering=answering, health_score=0, guard_overridden=True)
         decision = decide(balancer.table, (NODES,), view, LIMITS, 1 + HOLD)
         assert names(decision) == ["web-3"]
         assert (decision.guard, decision.guard_overridden) == ("", engaged.guard)
 
     def test_override_ends_when_the_guard_would_not_be_engaged(self) -> None:
         """The reason is empty then, by which the daemon recognizes the end."""
-        view = View(served={}, answering={}, health_score=0, guard_overridden=True)
+        view = PolicyInput(served={}, answering={}, health_score=0, guard_overridden=True)
         assert decide(table_of(web(1)), (NODES,), view, LIMITS, 0).guard_overridden == ""
 
 
@@ -160,7 +160,7 @@ def test_no_server_is_removed_while_the_agent_does_not_answer() -> None:
     table = inherit(["web-1"], 0.0)
     line = Server("web-1", 7, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY)
     down = {("nodes", "web-1"): False}
-    silent = View(served={"nodes": {"web-1": line}}, answering=down, health_score=0, agent_answers=False)
+    silent = PolicyInput(served={"nodes": {"web-1": line}}, answering=down, health_score=0, agent_answers=False)
     decision = decide(table, [NO_MINIMUM], silent, LIMITS, 10 * LONGEST)
     assert decision.guard == "the local agent does not answer"
     assert names(decision) == ["web-1"]

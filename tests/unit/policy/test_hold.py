@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.members.table import inherit
 from rosterd.model import AdminState, Server
-from rosterd.policy import Displaced, Held, View, decide, end_of
+from rosterd.policy import Displaced, Held, PolicyInput, decide, end_of
 from rosterd.settings import PolicySettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, NODES, Balancer, names, server, web
 from tests.support.members import record
@@ -135,7 +135,9 @@ class TestUnseen:
     def test_running_servers_stay_until_the_agent_lists_members(self) -> None:
         """A daemon may start beside a running HAProxy and an agent that lists no member yet."""
         lines = {"nodes": {"web-1": Server("web-1", 5, IPv4Address("10.0.0.1"), 80, 1, AdminState.READY)}}
-        decision = decide(inherit(["web-1"], 0), (NODES,), View(served=lines, answering={}, health_score=0), LIMITS, 1)
+        decision = decide(
+            inherit(["web-1"], 0), (NODES,), PolicyInput(served=lines, answering={}, health_score=0), LIMITS, 1
+        )
         assert decision.lines == lines
 
     def test_single_unseen_member_is_removed_like_a_failed_one(self) -> None:

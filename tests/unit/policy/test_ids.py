@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv4Address
 
 from rosterd.model import AdminState, Server
-from rosterd.policy import LARGEST_ID, View, decide
+from rosterd.policy import LARGEST_ID, PolicyInput, decide
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import LIMITS, NODES, Balancer, server, web
 from tests.support.members import record, table_of
@@ -29,7 +29,9 @@ class TestIds:
     def test_server_that_haproxy_runs_keeps_its_id(self) -> None:
         """HAProxy ran the server with this id before the daemon started."""
         lines = {"nodes": {"web-1": Server("web-1", 5, IPv4Address("10.0.0.1"), 3000, 100, AdminState.READY)}}
-        decision = decide(table_of(web(1)), (NODES,), View(served=lines, answering={}, health_score=0), LIMITS, 0)
+        decision = decide(
+            table_of(web(1)), (NODES,), PolicyInput(served=lines, answering={}, health_score=0), LIMITS, 0
+        )
         assert server(decision).id == 5
 
     def test_new_server_gets_the_next_id_if_its_own_is_taken(self) -> None:
@@ -37,7 +39,7 @@ class TestIds:
         wanted = server(Balancer().receives(0, web(2)), "web-2").id
         lines = {"nodes": {"web-1": Server("web-1", wanted, IPv4Address("10.0.0.1"), 3000, 100, AdminState.READY)}}
         decision = decide(
-            table_of(web(1), web(2)), (NODES,), View(served=lines, answering={}, health_score=0), LIMITS, 0
+            table_of(web(1), web(2)), (NODES,), PolicyInput(served=lines, answering={}, health_score=0), LIMITS, 0
         )
         assert server(decision, "web-1").id == wanted
         assert server(decision, "web-2").id == wanted % LARGEST_ID + 1
@@ -45,7 +47,7 @@ class TestIds:
     def test_new_server_does_not_get_the_id_of_a_server_of_the_template(self) -> None:
         """HAProxy refuses a file in which two servers of a backend have the same id."""
         wanted = server(Balancer().receives(0, web(2)), "web-2").id
-        view = View(served={}, answering={}, health_score=0, template_servers={"nodes": {"sorry": wanted}})
+        view = PolicyInput(served={}, answering={}, health_score=0, template_servers={"nodes": {"sorry": wanted}})
         decision = decide(table_of(web(2)), (NODES,), view, LIMITS, 0)
         assert server(decision, "web-2").id == wanted % LARGEST_ID + 1
 
@@ -53,7 +55,7 @@ class TestIds:
         """The other servers keep their ids."""
         lines = Balancer().receives(0, web(1), web(2)).lines
         taken, kept = (lines["nodes"][name].id for name in ("web-1", "web-2"))
-        view = View(served=lines, answering={}, health_score=0, template_servers={"nodes": {"sorry": taken}})
+        view = PolicyInput(served=lines, answering={}, health_score=0, template_servers={"nodes": {"sorry": taken}})
         decision = decide(table_of(web(1), web(2)), (NODES,), view, LIMITS, 0)
         assert [server(decision, name).id for name in ("web-1", "web-2")] == [taken % LARGEST_ID + 1, kept]
 

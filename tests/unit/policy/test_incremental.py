@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance, changed_names
 from rosterd.model import AdminState, MemberRecord, ServerKey
-from rosterd.policy import Decision, View, decide
-from rosterd.policy.endpoint_history import EndpointHistory
+from rosterd.policy import Decision, PolicyInput, decide
+from rosterd.policy.candidates import Ports
 from rosterd.policy.incremental import Past, decide_changes
-from rosterd.policy.ports import Ports
+from rosterd.policy.inputs import EndpointHistory
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.deciding import LIMITS, NODES, served_by, web
 from tests.support.members import clusters, record
@@ -32,7 +32,7 @@ class Balancer:
     def __init__(self, services: tuple[ServiceSettings, ...] = (NODES,)) -> None:
         self.services = services
         self.table: Table = EMPTY
-        self.view = View(served={}, answering={}, health_score=0)
+        self.view = PolicyInput(served={}, answering={}, health_score=0)
         self.decision: Decision | None = None
         self.history = EndpointHistory()
         self.now = 0.0

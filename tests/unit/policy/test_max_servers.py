@@ -7,8 +7,8 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rosterd.policy import Decision, View, decide
-from rosterd.policy.endpoint_history import EndpointUse
+from rosterd.policy import Decision, PolicyInput, decide
+from rosterd.policy.inputs import EndpointUse
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, Balancer, names, web
 from tests.support.members import record, table_of
@@ -61,7 +61,7 @@ class TestMaxServers:
     def test_returning_server_replaces_one_that_never_answered(self) -> None:
         """It has another name, at the endpoint where a server answered before."""
         lines = decide(table_of(web(2), *INTRUDERS[:2]), (THREE,), VIEW, LIMITS, 0).lines
-        view = View(
+        view = PolicyInput(
             served=lines,
             answering=answering("web-2", failing=("evil-0", "evil-1")),
             health_score=0,
@@ -92,7 +92,7 @@ def test_last_place_is_given_by_earlier_answers(
 ) -> None:
     """`a` is first by name. `web-2` served at 10.0.0.2."""
     lines = decide(table_of(record(present, "10.0.0.9")), (ONE,), VIEW, LIMITS, 0).lines
-    view = View(
+    view = PolicyInput(
         served=lines,
         answering=answering(failing=(present,)),
         health_score=0,
@@ -112,7 +112,7 @@ class TestNeverAnswered:
         nodes = [web(number) for number in (1, 2, 3)]
         lines = decide(table_of(*nodes), (NODES,), VIEW, LIMITS, 0).lines
         have_answered = {("nodes", name) for name in ("web-1", "web-2", "web-3") if name not in never_answered}
-        view = View(
+        view = PolicyInput(
             served=lines,
             answering=answering(failing=("web-1", "web-2", "web-3")),
             health_score=0,
@@ -134,7 +134,7 @@ class TestNeverAnswered:
     def test_server_without_a_first_check_result_does_not_engage_the_guard(self) -> None:
         """Many intruders may join and leave one after another, each in the place of the last one."""
         lines = decide(table_of(*INTRUDERS[:3]), (NODES,), VIEW, LIMITS, 0).lines
-        view = View(served=lines, answering={}, health_score=0, answered=set())
+        view = PolicyInput(served=lines, answering={}, health_score=0, answered=set())
         gone = [each._replace(status=b"failed") for each in INTRUDERS[:3]]
         assert decide(table_of(*gone), (NODES,), view, LIMITS, 1).guard == ""
 
@@ -145,5 +145,5 @@ class TestNeverAnswered:
     def test_server_of_unknown_health_is_held(self) -> None:
         """HAProxy has not reported it yet."""
         lines = decide(table_of(web(1)), (NODES,), VIEW, LIMITS, 0).lines
-        view = View(served=lines, answering={}, health_score=0, answered=set())
+        view = PolicyInput(served=lines, answering={}, health_score=0, answered=set())
         assert names(decide(table_of(web(1, "failed")), (NODES,), view, LIMITS, HOLD - 1)) == ["web-1"]

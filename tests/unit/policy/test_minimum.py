@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.model import AdminState, MemberRecord
-from rosterd.policy import Decision, Held, View, decide
+from rosterd.policy import Decision, Held, PolicyInput, decide
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, VIEW, Balancer, names, web
 from tests.support.members import record, table_of
@@ -56,7 +56,9 @@ class TestOverdue:
         answering = {("nodes", "web-1"): True, ("nodes", "web-2"): True}
         table = table_of(web(1, "failed"), web(2))
         for out, serving in (("web-2", ["web-1", "web-2"]), ("web-1", ["web-2"])):
-            view = View(served=served, answering=answering, health_score=0, by_hand={("nodes", out): AdminState.MAINT})
+            view = PolicyInput(
+                served=served, answering=answering, health_score=0, by_hand={("nodes", out): AdminState.MAINT}
+            )
             assert names(decide(table, (ServiceSettings(name="nodes"),), view, LIMITS, LONGEST)) == serving
 
     def test_answering_servers_are_kept_before_those_that_failed_last(self) -> None:
@@ -167,7 +169,9 @@ class TestLeft:
     def test_damped_member_is_admitted_beside_a_member_that_left(self) -> None:
         """A member that flaps is better than one that has left."""
         served = decide(table_of(web(2)), (ServiceSettings(name="nodes"),), VIEW, LIMITS, 0).lines
-        view = View(served=served, answering={("nodes", "web-2"): True}, health_score=0, damped_until={"web-1": 50.0})
+        view = PolicyInput(
+            served=served, answering={("nodes", "web-2"): True}, health_score=0, damped_until={"web-1": 50.0}
+        )
         decision = decide(table_of(web(1), web(2, "left")), (ServiceSettings(name="nodes"),), view, LIMITS, 1)
         assert names(decision) == ["web-1", "web-2"]
         assert decision.damped == ()
@@ -175,7 +179,7 @@ class TestLeft:
     def test_drained_server_of_a_member_that_left_gets_no_traffic_back(self) -> None:
         """A daemon that has just started finds it with weight 0, so it has no traffic to keep."""
         line = decide(table_of(web(1, state="drain")), (ServiceSettings(name="nodes"),), VIEW, LIMITS, 0).lines
-        view = View(served=line, answering={("nodes", "web-1"): True, ("nodes", "web-2"): False}, health_score=0)
+        view = PolicyInput(served=line, answering={("nodes", "web-1"): True, ("nodes", "web-2"): False}, health_score=0)
         assert names(decide(table_of(web(1, "left"), web(2)), (ServiceSettings(name="nodes"),), view, LIMITS, 1)) == [
             "web-2"
         ]
@@ -262,7 +266,7 @@ class TestDrained:
         """It had no traffic to keep."""
         lines = decide(table_of(web(1)), (ServiceSettings(name="nodes"),), VIEW, LIMITS, 0).lines
         by_hand = {("nodes", "web-1"): AdminState.MAINT}
-        view = View(served=lines, answering={}, health_score=0, by_hand=by_hand)
+        view = PolicyInput(served=lines, answering={}, health_score=0, by_hand=by_hand)
         decision = decide(table_of(web(1, state="drain")), (ServiceSettings(name="nodes"),), view, LIMITS, 1)
         assert weights(decision) == {"web-1": 0}
 

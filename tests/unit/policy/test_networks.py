@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 import pytest
 
 from rosterd.model import MemberRecord
-from rosterd.policy import Barred, Decision, Own, View, decide
+from rosterd.policy import Barred, Decision, Own, PolicyInput, decide
 from rosterd.settings import PolicySettings
 from tests.support.deciding import LIMITS, NODES, Balancer, names, web
 from tests.support.members import forms_of, record, table_of
@@ -22,7 +22,7 @@ class TestAddresses:
     def decided(self, *records: MemberRecord, limits: PolicySettings = LIMITS) -> Decision:
         """Decide for a balancer at 10.0.0.9 that listens on port 80."""
         own = Own(addresses=frozenset({OWN, LOOPBACK}), binds=frozenset({(OWN, 80)}))
-        view = View(served={}, answering={}, health_score=0, own=own)
+        view = PolicyInput(served={}, answering={}, health_score=0, own=own)
         return decide(table_of(*records), (NODES,), view, limits, 0)
 
     @pytest.mark.parametrize("address", ["127.0.0.1", "127.9.9.9", "::1", *forms_of("127.0.0.1")])
@@ -35,7 +35,7 @@ class TestAddresses:
     def test_member_with_the_name_of_a_server_of_the_template_is_barred(self) -> None:
         """HAProxy accepts each name once in a service. In another service the name is free."""
         for service, barred in (("nodes", ["web-1"]), ("other", [])):
-            view = View(served={}, answering={}, health_score=0, template_servers={service: {"web-1": None}})
+            view = PolicyInput(served={}, answering={}, health_score=0, template_servers={service: {"web-1": None}})
             decision = decide(table_of(web(1)), (NODES,), view, LIMITS, 0)
             assert [each.name for each in decision.barred] == barred
 

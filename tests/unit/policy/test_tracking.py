@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.policy import Barred, Decision, View, decide
+from rosterd.policy import Barred, Decision, PolicyInput, decide
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, names, server, web
 from tests.support.members import record, table_of
@@ -19,14 +19,14 @@ THIRD = ServiceSettings(name="third")
 CHAIN = {"again": "nodes", "third": "again"}
 
 
-def served_before(*members: str) -> View:
+def served_before(*members: str) -> PolicyInput:
     """Return the view after these members served in all services, each of which tracks another."""
     table = table_of(*(record(name, f"10.0.0.{number}") for number, name in enumerate(members, 1)))
     decision = decide(table, (NODES, AGAIN, THIRD), VIEW, LIMITS, 0)
     return replace(VIEW, served=decision.lines, tracked_services=CHAIN)
 
 
-def decided(view: View, *services: ServiceSettings) -> Decision:
+def decided(view: PolicyInput, *services: ServiceSettings) -> Decision:
     """Decide for one alive member and one that has failed for longer than the hold."""
     return decide(table_of(web(1, "failed"), web(2)), services, view, LIMITS, 2 * HOLD)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rosterd.proxy.check_directory import mirror_of
+from rosterd.proxy.config_check import mirror_of
 
 
 def test_relative_paths_in_the_mirror_lead_to_the_original_files(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from rosterd.errors import ConfigFileError
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.settings import ProxySettings, ServiceSettings
-from rosterd.system.whole_file import place_beside
+from rosterd.system.files import place_beside
 
 
 @pytest.fixture

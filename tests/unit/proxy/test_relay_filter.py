@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.proxy.relay_filter import MAX_FIRST_LINE, refusal
+from rosterd.proxy.runtime_relay import MAX_FIRST_LINE, refusal
 
 COMMANDS = (
     b"show info\n",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psutil
 
-from rosterd.proxy.stderr_tail import stderr_tail
+from rosterd.proxy.process import stderr_tail
 
 ALERT = "[ALERT]    (7) : [haproxy.main()] Cannot chroot(/nonexistent).\n"
 

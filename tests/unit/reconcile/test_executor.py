@@ -11,10 +11,10 @@ import pytest
 from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
-from rosterd.config.good_template import GoodTemplate
+from rosterd.config.last_good import GoodTemplate
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Reload, Runtime
-from rosterd.reconcile.state.silence import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
+from rosterd.reconcile.state import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, TEMPLATE, Loop, blueprint, loop_beside_haproxy
 from tests.support.members import record

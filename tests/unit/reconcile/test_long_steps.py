@@ -16,8 +16,7 @@ from hypothesis import strategies as st
 
 import rosterd
 from rosterd.model import MemberRecord
-from rosterd.reconcile.long_steps import LongSteps
-from rosterd.system.apart import MAX_AT_ONCE
+from rosterd.system.event_loop import MAX_AT_ONCE, LongSteps
 from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
 from tests.support.members import clusters, record

@@ -11,9 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Running, RunningServer, SetWeight, Wait
-from rosterd.proxy.runtime_api.replies import MAX_ASKED
-from rosterd.proxy.runtime_api.some_servers import SomeServers
-from rosterd.reconcile.next_look import LOOK_SHARE, MIN_SERVERS, SLOWEST_QUICK_LOOK_S, NextLook
+from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
+from rosterd.reconcile.observer import LOOK_SHARE, MIN_SERVERS, SLOWEST_QUICK_LOOK_S, PollSchedule
 
 NOW = 1000.0
 AWAITED = (Wait("nodes", "web-1", "it drains"),)
@@ -33,14 +32,14 @@ def running(servers: int) -> Running:
 FEW, MANY = running(MIN_SERVERS - 1), running(MIN_SERVERS)
 
 
-def after_look(took_s: float = 0.0, interval_s: float = 5.0, found: Running | None = MANY) -> NextLook:
+def after_look(took_s: float = 0.0, interval_s: float = 5.0, found: Running | None = MANY) -> PollSchedule:
     """Return the next look after one at all servers that has just ended."""
-    look = NextLook(NOW)
+    look = PollSchedule(NOW)
     look.note(found, None, took_s=took_s, interval_s=interval_s, now=NOW)
     return look
 
 
-def some_after(look: NextLook) -> SomeServers:
+def some_after(look: PollSchedule) -> PartialQuery:
     """Return the query for the servers of `AWAITED`."""
     some = look.servers_after(MANY, (), AWAITED)
     assert some is not None
@@ -48,7 +47,7 @@ def some_after(look: NextLook) -> SomeServers:
 
 
 def test_first_look_is_due_at_once_and_reads_all_servers() -> None:
-    look = NextLook(NOW)
+    look = PollSchedule(NOW)
     some_after(look)
     assert (look.due_at, look.servers(MANY, NOW)) == (NOW, None)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import AdminState, Wait
-from rosterd.reconcile.next_look import LOOK_AGAIN_S
+from rosterd.reconcile.observer import LOOK_AGAIN_S
 from tests.support.loop import SETTINGS, loop_beside_haproxy
 from tests.support.members import record
 

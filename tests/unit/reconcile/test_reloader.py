@@ -13,11 +13,11 @@ from structlog.testing import capture_logs
 from rosterd.config.rollout import Rollout
 from rosterd.errors import ReloadFailed
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.known_warnings import KnownWarnings
+from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.events.plan_events import shown_reasons
+from rosterd.reconcile.journal import shown_reasons
 from rosterd.reconcile.reloader import POSTPONE_S, Postponed, Reloader
 from rosterd.reconcile.report import LastReload
 from tests.support.attempts import GOOD, RELOAD, Tried, outcome

@@ -10,9 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.api.member_records import records_of
-from rosterd.api.plan import plan_answer
-from rosterd.api.status import ready_answer
+from rosterd.api.members import records_of
+from rosterd.api.status import plan_answer, ready_answer
 from rosterd.errors import MembersFileError
 from rosterd.escaping import printable
 from rosterd.members.table import EMPTY, Table, advance, inherit
@@ -33,7 +32,7 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.model.fingerprint import of_desired, of_running
-from rosterd.reconcile.planning.next_plan import Planned
+from rosterd.reconcile.planning.planner import Planned
 from tests.support.answers import members_answer, status_answer
 from tests.support.members import EVERY_NAME, hostile_text, record, table_of
 from tests.support.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work

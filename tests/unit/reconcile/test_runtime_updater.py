@@ -11,11 +11,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.model import Action, AddServer, AdminState, CutSessions, RemoveServer, Server, SetWeight
-from rosterd.proxy.runtime_api.replies import OBSERVE
-from rosterd.proxy.socket import HAProxySocket
-from rosterd.proxy.worker import observe
+from rosterd.proxy.runtime_api.worker import OBSERVE
+from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from tests.support.haproxy_fake import HAProxyFake
 
 ADD = AddServer("nodes", Server("web-1", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY), ())

@@ -10,13 +10,12 @@ from structlog.testing import capture_logs
 
 from rosterd.model import EnableChecks, Running, RunningServer
 from rosterd.model.running import CheckFailure
-from rosterd.policy import View
+from rosterd.policy import PolicyInput
 from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.planning.runtime_step import state_in_haproxy
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.watches.lone_servers import LoneServers, passes
-from rosterd.reconcile.weighting import OutlierWatch, Weighting, ZoneWatch
+from rosterd.reconcile.weighting import LoneServers, OutlierWatch, Weighting, ZoneWatch, passes
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd.weights.ejection import Ejection, Outliers
 from tests.support.deciding import web
@@ -24,7 +23,7 @@ from tests.support.loop import no_round_trips
 from tests.support.members import table_of
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
 
-VIEW = View(served={}, answering={}, health_score=0)
+VIEW = PolicyInput(served={}, answering={}, health_score=0)
 ERROR = CheckFailure.STATUS
 
 

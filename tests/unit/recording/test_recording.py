@@ -14,10 +14,17 @@ from structlog.testing import capture_logs
 
 from rosterd.errors import RecordingError, SettingsError
 from rosterd.recording.anonymous import anonymized
-from rosterd.recording.disk_ring import NAMES, DiskRing, frames_in
-from rosterd.recording.file import frames_of, frames_since, text_of
 from rosterd.recording.frames import Frame, FrameEncoder, Moment, json_of
-from rosterd.recording.recorder import MAX_WAITING, FlightRecorder
+from rosterd.recording.recorder import (
+    MAX_WAITING,
+    NAMES,
+    DiskRing,
+    FlightRecorder,
+    frames_in,
+    frames_of,
+    frames_since,
+    text_of,
+)
 from rosterd.recording.replay import replayed
 from rosterd.settings import ServiceSettings
 from tests.support.loop import SETTINGS, Loop, loop_beside_haproxy

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.serf.anti_entropy import pause_s
+from rosterd.serf.seeds import pause_s
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.model.balancer import BalancerState
+from rosterd.model.member import BalancerState
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidAnswer, payload_of, state_in
 
 WORDS = st.from_regex(r"[A-Za-z0-9._-]{1,40}", fullmatch=True)

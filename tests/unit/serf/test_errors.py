@@ -6,7 +6,7 @@ import pytest
 
 import serf_rpc
 from rosterd.errors import SerfAuthRefused, SerfError, SerfOutOfStep, SerfRefused, SerfUnreachable
-from rosterd.serf.errors import serf_error, serf_errors
+from rosterd.serf.rpc import serf_error, serf_errors
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """Rotation of the gossip key: the nodes without the new key, and the key to continue with."""
 
-from rosterd.serf.key_rotation import KeyTable, away, pending_key
+from rosterd.serf.keys import KeyTable, away, pending_key
 from rosterd.serf.node_names import Node
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.errors import KeysError
-from rosterd.serf.keyring import Keyring
+from rosterd.serf.keys import Keyring
 
 
 @pytest.fixture

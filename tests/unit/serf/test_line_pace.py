@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.serf.line_pace import LINES_PER_S, MAX_LINES, REST_S, LinePace
+from rosterd.serf.subscription import LINES_PER_S, MAX_LINES, REST_S, LinePace
 
 
 def test_reader_does_not_pause_after_a_usual_number_of_lines() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.serf.records import Snapshots
+from rosterd.serf.rpc import Snapshots
 from serf_rpc.session import MemberList
 from serf_rpc.values import Member, Stats
 

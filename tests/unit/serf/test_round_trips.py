@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import inf, nan
 
-from rosterd.serf.round_trips import round_trips
+from rosterd.serf.rpc import round_trips
 from tests.support.serf_fake import FakeAgent, FakeMember
 
 

@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv6Address
 import pytest
 
 from rosterd.model import MemberRecord, Snapshot
-from rosterd.serf.seed_list import Seed, endpoint_of, missing, others, parse_seed
+from rosterd.serf.seeds import Seed, endpoint_of, missing, others, parse_seed
 
 ONE = (IPv4Address("10.0.0.1"), 7946)
 TWO = (IPv4Address("10.0.0.2"), 7946)

@@ -5,9 +5,8 @@ import json
 import pytest
 
 from rosterd.cli.node_use import ANSWER_WITHIN_S
-from rosterd.model.balancer import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidAnswer
-from rosterd.serf.balancer_responder import MAX_REST_S, SHARE, rest_s
+from rosterd.model.member import ServerUse
+from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidAnswer, rest_s
 from rosterd.serf.server_use_query import INVALID, Unknown, answer_of, asked_in, payload_for, refusal_of, use_in
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.compat import SETTINGS, OldName
 from rosterd.settings import load, old_names
-from rosterd.settings.variables import variable_of
+from rosterd.settings.load import variable_of
 from tests.support.settings_files import messages_of, problems_of
 
 VALUES = {

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from compose.waiting import WaitedInVainError
-from rosterd.config.blueprint import JOINT
+from rosterd.config.revision import JOINT
 from rosterd.model import AdminState, Running, RunningServer
 from tests.bench.samples import Outcome, number_of
 from tests.bench.samples import Sample as Request

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from rosterd.system.apart import MAX_AT_ONCE, apart
+from rosterd.system.event_loop import MAX_AT_ONCE, apart
 
 
 async def test_function_for_many_items_runs_in_another_thread() -> None:

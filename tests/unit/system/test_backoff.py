@@ -8,7 +8,7 @@ from itertools import islice
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.system.backoff import backoff
+from rosterd.system.timing import backoff
 
 
 def test_waits_double_up_to_the_maximum() -> None:

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.system.debounce import Debounce, DebounceTimes
+from rosterd.system.timing import Debounce, DebounceTimes
 
 
 def fires(pace: DebounceTimes, touches: Sequence[float]) -> list[float]:

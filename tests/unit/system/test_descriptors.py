@@ -8,18 +8,12 @@ import sys
 
 import pytest
 
-from rosterd.admin.http.connections import (
-    MAX_CONNECTIONS,
-    MAX_STREAMS,
-    MIN_CONNECTIONS,
-    WANTED_DESCRIPTORS,
-    limits_within,
-)
-from rosterd.system.descriptors import RESERVED
+from rosterd.admin.http.listener import MAX_CONNECTIONS, MAX_STREAMS, MIN_CONNECTIONS, WANTED_DESCRIPTORS, limits_within
+from rosterd.system.process import RESERVED
 
 RAISE = """
 import json, resource, sys
-from rosterd.system.descriptors import raise_limit
+from rosterd.system.process import raise_limit
 resource.setrlimit(resource.RLIMIT_NOFILE, (int(sys.argv[1]), int(sys.argv[2])))
 print(json.dumps([raise_limit(int(sys.argv[3])), *resource.getrlimit(resource.RLIMIT_NOFILE)]))
 """

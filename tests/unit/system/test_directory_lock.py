@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.system.directory_lock import directory_locked
+from rosterd.system.files import directory_locked
 
 
 def test_second_lock_is_refused_until_the_first_one_ends(tmp_path: Path) -> None:

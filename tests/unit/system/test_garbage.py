@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import time
 
-from rosterd.system.garbage import MAX_PAUSE_S, short_collections
+from rosterd.system.event_loop import MAX_PAUSE_S, short_collections
 
 
 def test_objects_of_a_long_collection_are_exempt_from_the_next() -> None:

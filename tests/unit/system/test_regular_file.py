@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.system.regular_file import MAX_BYTES, read_regular, read_text
+from rosterd.system.files import MAX_BYTES, read_regular, read_text
 
 
 def test_link_to_a_file_is_followed_and_line_breaks_are_one_character(tmp_path: Path) -> None:

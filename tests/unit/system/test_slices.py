@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-from rosterd.system.slices import SLICE_S, in_slices
+from rosterd.system.event_loop import SLICE_S, in_slices
 
 
 def slow(number: int) -> Iterator[int]:

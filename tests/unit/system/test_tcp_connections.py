@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from rosterd.system.tcp_connections import connections_in
+from rosterd.system.network import connections_in
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 REST = "00000000:00000000 00:00000000 00000000     0        0 1 1 0000000000000000 20 4 0 10 -1\n"

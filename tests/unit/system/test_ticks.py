@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.system.ticks import TICK_S, next_time
+from rosterd.system.event_loop import TICK_S, next_time
 
 
 def test_work_of_different_parts_is_due_at_the_same_instants() -> None:

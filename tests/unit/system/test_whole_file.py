@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.system.whole_file import Rights, replace_file
+from rosterd.system.files import Rights, replace_file
 
 
 def test_file_is_private_unless_it_gets_another_mode(tmp_path: Path) -> None:

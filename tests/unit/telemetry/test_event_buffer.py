@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from rosterd.telemetry.event_buffer import EventBuffer
+from rosterd.telemetry.events import EventBuffer
 
 
 def log(history: EventBuffer, *names: str) -> None:

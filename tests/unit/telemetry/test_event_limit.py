@@ -11,16 +11,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from rosterd.telemetry.event_limit import (
-    MAX_EVENTS,
+from rosterd.telemetry.events import (
+    MAX_MEMBER_EVENTS,
     MAX_OF_A_KIND,
     MAX_OF_NEW,
     MAX_SUBJECTS,
+    MEMBER_WINDOW_S,
     NEW_FOR_S,
     NEW_MEMBERS,
     NEW_PER_S,
     REPORT_EVERY_S,
-    WINDOW_S,
     EventLimit,
     report_omitted,
 )
@@ -56,16 +56,16 @@ def test_events_of_a_member_do_not_count_for_another() -> None:
         limited.log("busy")
         limited.log("busy", "server")
     limited.log("web-1")
-    assert limited.passed == {"busy": MAX_EVENTS, "web-1": 1}
+    assert limited.passed == {"busy": MAX_MEMBER_EVENTS, "web-1": 1}
 
 
 def test_omitted_events_are_reported_once_their_window_is_over() -> None:
     limited = Limited()
-    for _ in range(MAX_EVENTS + 7):
+    for _ in range(MAX_MEMBER_EVENTS + 7):
         limited.log("busy")
     limited.take_report()
     assert limited.reported == {}
-    limited.now = WINDOW_S
+    limited.now = MEMBER_WINDOW_S
     limited.take_report()
     limited.take_report()
     assert limited.reported == {"busy": 7}
@@ -91,12 +91,12 @@ def test_new_members_share_a_limit() -> None:
     assert limited.passed.total() == 1 + MAX_OF_NEW
     limited.log("web-1")
     assert limited.passed["web-1"] == 2
-    limited.now += WINDOW_S
+    limited.now += MEMBER_WINDOW_S
     limited.take_report()
     assert limited.reported == {NEW_MEMBERS: MAX_OF_NEW}
     for number in range(MAX_OF_NEW):
         limited.log(f"more-{number}")
-    assert limited.passed.total() == 2 + MAX_OF_NEW + NEW_PER_S * WINDOW_S
+    assert limited.passed.total() == 2 + MAX_OF_NEW + NEW_PER_S * MEMBER_WINDOW_S
 
 
 def test_newest_members_are_forgotten_above_the_maximum() -> None:
@@ -129,12 +129,12 @@ def test_omitted_events_are_counted_and_no_period_has_more_than_twice_the_limit(
             times.setdefault(subject, []).append(limited.now)
         limited.take_report()
         limited.now += pause / 10
-    limited.now += WINDOW_S + REPORT_EVERY_S
+    limited.now += MEMBER_WINDOW_S + REPORT_EVERY_S
     limited.take_report()
     assert limited.reported == limited.dropped
     for passed in times.values():
         for first in passed:
-            assert sum(first <= at < first + WINDOW_S for at in passed) <= 2 * MAX_EVENTS
+            assert sum(first <= at < first + MEMBER_WINDOW_S for at in passed) <= 2 * MAX_MEMBER_EVENTS
 
 
 @pytest.mark.parametrize("key", ["member", "server"])
@@ -146,9 +146,9 @@ def test_admitted_event_is_not_changed(key: str) -> None:
 async def test_report_has_the_members_with_the_most_omitted_events() -> None:
     limited = Limited()
     for subject, number in (("few", 1), ("many", 9)):
-        for _ in range(MAX_EVENTS + number):
+        for _ in range(MAX_MEMBER_EVENTS + number):
             limited.log(subject)
-    limited.now = WINDOW_S
+    limited.now = MEMBER_WINDOW_S
     counted: asyncio.Queue[int] = asyncio.Queue()
     with capture_logs() as events:
         reporting = asyncio.create_task(report_omitted(limited.limit, counted.put_nowait, every_s=0.001))

@@ -15,7 +15,7 @@ import pytest
 import structlog
 from structlog.testing import capture_logs
 
-from rosterd.telemetry.log_writer import MAX_QUEUED_BYTES, LogWriter, report_dropped
+from rosterd.telemetry.logging import MAX_QUEUED_BYTES, LogWriter, report_dropped
 from tests.support.waiting import until
 
 LINE = "x" * 99 + "\n"

@@ -13,7 +13,7 @@ from selectors import EVENT_READ
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.telemetry.loop_lag import (
+from rosterd.telemetry.metrics import (
     LOGGED_EVERY_S,
     MIN_COUNTED_S,
     MIN_LOGGED_CPU_S,

@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from structlog.testing import capture_logs
 
-from rosterd.telemetry.limits import MAX_LINES, WINDOW_S, RateLimit
-from rosterd.telemetry.stdlib_logs import MAX_TEXT, SERVER_LOGGER, StdlibLogs
+from rosterd.telemetry.events import MAX_LINES, WINDOW_S, RateLimit
+from rosterd.telemetry.logging import MAX_TEXT, SERVER_LOGGER, StdlibLogs
 
 
 def record(name: str, message: str, error: BaseException | None = None) -> logging.LogRecord:

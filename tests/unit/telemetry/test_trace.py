@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 
 from rosterd.model import Change, Transition
-from rosterd.telemetry.limits import MAX_LISTED
+from rosterd.telemetry.events import MAX_LISTED
 from rosterd.telemetry.trace import Trace, traces
 
 

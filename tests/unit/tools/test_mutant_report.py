@@ -13,7 +13,7 @@ DAEMON = Path(__file__).parents[3] / "daemon"
 
 def mutants(*statuses: str) -> list[Mutant]:
     """Return mutants of one module with these results."""
-    return [Mutant("rosterd.policy.ids", "ids.py:7", "a < b", "a <= b", status) for status in statuses]
+    return [Mutant("rosterd.policy.rules", "ids.py:7", "a < b", "a <= b", status) for status in statuses]
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_exit_code_depends_on_the_share_of_detected_mutants(statuses: list[str],
 
 def test_undetected_mutants_are_shown_with_their_change() -> None:
     lines = [line.split() for line in report(mutants("killed", "survived")).splitlines()]
-    assert ["rosterd.policy.ids", "2", "1", "50.0%"] in lines
+    assert ["rosterd.policy.rules", "2", "1", "50.0%"] in lines
     assert lines[-3:] == [["ids.py:7:", "survived"], ["-", "a", "<", "b"], ["+", "a", "<=", "b"]]
 
 

@@ -1,13 +1,4 @@
-"""The listening sockets of the admin interface, and the loop that accepts connections from them.
-
-Rules:
-
-- A unix socket is created with mode 660 and never has wider permissions. With `socket_group`, the socket gets its group
-  before it gets the group's permissions.
-- One connection is accepted at a time, at the interface's pace, so that many clients do not delay the event loop.
-- When the process or the machine has no descriptor left, accepting pauses for a moment. asyncio's own accept would log
-  a traceback for each attempt, without a pause.
-"""
+"""Accepts connections: listening sockets, TLS handshakes, and the connection limit."""
 
 from __future__ import annotations
 
@@ -16,17 +7,211 @@ import errno
 import os
 import shutil
 import socket
+import ssl
 import stat
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from rosterd.admin.http.pace import Pace
-from rosterd.admin.http.request_handler import MakeVisitor
-from rosterd.errors import AdminAddressTaken
+import structlog
+from aiohttp import web
+
+from rosterd.admin.http.connection import ClientConnection, MakeVisitor, RateLimiter, RequestTimeouts
+from rosterd.admin.http.contract import text_of
+from rosterd.errors import AdminAddressTaken, SettingsError
 from rosterd.paths import UNIX_PREFIX
-from rosterd.settings import split_host_port
+from rosterd.settings import AdminSettings, split_host_port
+from rosterd.system.event_loop import pause
+from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.files import Stamp, stamp_of
+from rosterd.system.process import RESERVED, left_for_visitors
+from rosterd.telemetry.events import RateLimit
+
+log = structlog.get_logger(__name__)
+
+# The certificate of the admin interface, as the daemon uses it.
+#
+# Rules:
+#
+# - The files are read when the daemon starts; a mistake in them ends the start, and `rosterd check` finds it too.
+# - A certificate that is renewed on disk is used for new connections within `RENEWAL_S`. One that cannot be used
+# changes
+#   nothing, is one line in the log, and is read again: its rights may be corrected a moment later.
+
+RENEWAL_S = 10.0
+"""Interval at which the daemon looks whether the files have changed."""
+
+
+class ListenerCertificate:
+    """The certificate that new connections get."""
+
+    def __init__(self, certificate_file: Path, key_file: Path | None) -> None:
+        """Read the files; the key may be in the certificate's. Raises SettingsError if they cannot be used."""
+        self._files = (certificate_file, key_file)
+        self._stamps = self._stamps_now()
+        self.context = self._read()
+
+    async def follow(self, interval_s: float = RENEWAL_S) -> None:
+        """Use a renewed certificate once its files fit together. Runs until it is cancelled."""
+        reader = FileReader()
+        last_error = ""
+        while True:
+            await pause(interval_s)
+            try:
+                stamps = await reader.run(self._stamps_now)
+                if stamps == self._stamps:
+                    continue
+                self.context = await reader.run(self._read)
+                self._stamps = stamps
+            except (FilesHang, SettingsError) as error:
+                if str(error) != last_error:
+                    log.warning("certificate.rejected", error=str(error), effect="the one that was read last is used")
+                last_error = str(error)
+            else:
+                last_error = ""
+                log.info("certificate.renewed", file=str(self._files[0]))
+
+    def _stamps_now(self) -> tuple[Stamp, ...]:
+        return tuple(stamp_of(file) for file in self._files if file is not None)
+
+    def _read(self) -> ssl.SSLContext:
+        certificate, key = self._files
+        text_of("tls_certificate_file", certificate)
+        if key is not None:
+            text_of("tls_key_file", key)
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        try:
+            context.load_cert_chain(certificate, key, password=str)  # without one, OpenSSL asks on the terminal
+        except (OSError, ValueError) as error:
+            reason = getattr(error, "reason", None) or error
+            problem = (
+                f"admin.tls_certificate_file {certificate}: does not work with the key in {key or 'the same file'} "
+                f"({reason}): each has to be PEM, and the key the certificate's own, without a passphrase; a key in a "
+                "file of its own is named in admin.tls_key_file"
+            )
+            raise SettingsError((problem,)) from error
+        return context
+
+
+def certificate_of(admin: AdminSettings) -> ListenerCertificate | None:
+    """Return the certificate that the settings name, None without one. Raises SettingsError if it cannot be used."""
+    if admin.tls_certificate_file is None:
+        return None
+    return ListenerCertificate(admin.tls_certificate_file, admin.tls_key_file)
+
+
+# TLS handshakes with new clients, each beside the others.
+#
+# asyncio makes a client's protocol when its handshake is complete. Until then a `Handshake` takes the visitor's place:
+# it
+# counts as a connection without a request, so a client that says nothing is closed at the deadline of a request head,
+# or
+# sooner if its place is needed.
+#
+# The private key's signature takes up to ten milliseconds of the event loop's time. So handshakes begin at a pace of
+# their own, in the order in which the clients' first bytes arrive: clients that connect without end hold up no join.
+
+INTERVAL_S = 0.02
+"""The minimum time between the beginnings of two handshakes."""
+
+CLOSE_WITHIN_S = 1.0
+"""How long the end of a connection waits for the client's own end of TLS."""
+
+
+class HandshakeRegistry(Protocol):
+    """Keeps the handshakes that are in progress."""
+
+    def add(self, visitor: Handshake) -> None:
+        """Add a handshake that begins."""
+
+    def remove(self, visitor: Handshake) -> None:
+        """Remove a handshake that has ended."""
+
+
+class Handshake:
+    """One handshake, with what the registry needs to know of a connection."""
+
+    is_asking = is_following = is_sending_head = False
+    sent = 0
+
+    def __init__(
+        self,
+        connection: socket.socket,
+        context: ssl.SSLContext,
+        make: MakeVisitor,
+        registry: HandshakeRegistry,
+        within_s: float,
+        pace: RateLimiter,
+    ) -> None:
+        """Begin at the pace of all handshakes; `make` returns the protocol that takes the connection over."""
+        self._registry = registry
+        self._loop = asyncio.get_running_loop()
+        self.since = self._loop.time()
+        self._task = asyncio.create_task(self._run(connection, context, make, within_s, pace), name="handshake")
+        registry.add(self)
+
+    def unread(self) -> int:
+        """Return the number of bytes of answers that the client has not read: none was sent."""
+        return 0
+
+    def cut_off(self) -> None:
+        """Close the connection at once."""
+        # Not at once: a task that is cancelled before its first step would leave the connection open.
+        self._loop.call_soon(self._task.cancel)
+
+    async def _run(
+        self, connection: socket.socket, context: ssl.SSLContext, make: MakeVisitor, within_s: float, pace: RateLimiter
+    ) -> None:
+        try:
+            with suppress(OSError):  # the client speaks no TLS, wants another certificate, says nothing or has gone
+                await _turn(connection, within_s, pace)
+                await self._loop.connect_accepted_socket(
+                    make,
+                    connection,
+                    ssl=context,
+                    ssl_handshake_timeout=within_s,
+                    ssl_shutdown_timeout=CLOSE_WITHIN_S,
+                )
+        finally:
+            self._registry.remove(self)
+
+
+async def _turn(connection: socket.socket, within_s: float, pace: RateLimiter) -> None:
+    """Wait for the client's first byte, and then for a turn. Close the connection if that fails or is cancelled."""
+    try:
+        async with asyncio.timeout(within_s):
+            await _first_byte(connection)
+            await pace.turn()
+    except BaseException:
+        connection.close()
+        raise
+
+
+async def _first_byte(connection: socket.socket) -> None:
+    """Wait until the client has sent something, or has gone."""
+    loop = asyncio.get_running_loop()
+    arrived = asyncio.Event()
+    loop.add_reader(connection, arrived.set)
+    try:
+        await arrived.wait()
+    finally:
+        loop.remove_reader(connection)
+
+
+# The listening sockets of the admin interface, and the loop that accepts connections from them.
+#
+# Rules:
+#
+# - A unix socket is created with mode 660 and never has wider permissions. With `socket_group`, the socket gets its
+# group
+#   before it gets the group's permissions.
+# - One connection is accepted at a time, at the interface's pace, so that many clients do not delay the event loop.
+# - When the process or the machine has no descriptor left, accepting pauses for a moment. asyncio's own accept would
+# log
+#   a traceback for each attempt, without a pause.
 
 BACKLOG = 128
 
@@ -54,7 +239,7 @@ def greet_with(make: MakeVisitor) -> Greet:
     return lambda connection: asyncio.get_running_loop().connect_accepted_socket(make, connection)
 
 
-async def accept_connections(listener: socket.socket, greet: Greet, admission: Admission, pace: Pace) -> None:
+async def accept_connections(listener: socket.socket, greet: Greet, admission: Admission, pace: RateLimiter) -> None:
     """Accept connections until cancelled."""
     loop = asyncio.get_running_loop()
     while True:
@@ -169,3 +354,213 @@ async def _refuse_if_served(path: Path) -> None:
         return
     writer.close()
     raise AdminAddressTaken(f"admin.listen unix:{path}: another daemon answers there")
+
+
+# The connections of the admin interface: their maximum number, and which one is closed to make room.
+#
+# Visitors (client connections) must not be able to use up the daemon's descriptors or memory, to keep each other out,
+# or
+# to keep the daemon from stopping. Rules:
+#
+# - The number of connections is bounded by `MAX_CONNECTIONS`, and by less if the process may open few descriptors.
+# - When the maximum is reached and another connection arrives, the oldest connection without a request is closed: an
+# idle
+#   one first, then one whose request head is incomplete, then the one whose answer has waited unread for longest. A
+#   visitor whose answer is being made or read keeps its connection, and so does a stream of events. If all connections
+#   are of these kinds, the new one is closed.
+# - The head of a request has a deadline of seconds, and so has an idle connection (request_handler.py). With TLS, a
+#   connection is idle until its handshake is complete (handshake.py).
+# - A visitor that reads nothing of its answer between two checks is disconnected. A slow reader is not.
+
+MAX_CONNECTIONS = 200
+MIN_CONNECTIONS = 8
+MAX_STREAMS = 100
+
+WANTED_DESCRIPTORS = MAX_CONNECTIONS + RESERVED
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectionLimits:
+    """The maximum numbers of connections and event streams, and the interface's deadlines in seconds."""
+
+    max_connections: int = MAX_CONNECTIONS
+    max_streams: int = MAX_STREAMS
+    head_s: float = 5.0
+    idle_s: float = 30.0
+    read_check_interval_s: float = 10.0
+    """Time between two checks that visitors read their answers."""
+    stop_s: float = 1.0
+    """How long answers in progress may take to finish when the daemon stops."""
+
+
+def limits_within(descriptors: int) -> ConnectionLimits:
+    """Return the limits for a process that may open `descriptors` descriptors."""
+    connections = left_for_visitors(descriptors, MAX_CONNECTIONS, MIN_CONNECTIONS)
+    return ConnectionLimits(max_connections=connections, max_streams=min(MAX_STREAMS, connections // 2))
+
+
+class Connection(Protocol):
+    """A connection as the registry sees it: a visitor, or a TLS handshake that will become one."""
+
+    @property
+    def is_asking(self) -> bool:
+        """True while a request is answered."""
+
+    @property
+    def is_following(self) -> bool:
+        """True while a stream of events is sent."""
+
+    @property
+    def is_sending_head(self) -> bool:
+        """True while the head of a request is incomplete."""
+
+    @property
+    def since(self) -> float:
+        """When the present state began, in the loop's time."""
+
+    @property
+    def sent(self) -> int:
+        """Number of bytes of long answers that were written to the connection."""
+
+    def unread(self) -> int:
+        """Return the number of bytes of answers that the client has not read yet."""
+
+    def cut_off(self) -> None:
+        """Close the connection at once."""
+
+
+def visitor_to_close(visitors: Iterable[Connection]) -> Connection | None:
+    """Return the visitor whose connection is closed to make room; None if every visitor is served and reads."""
+    present = tuple(visitors)
+    if without_request := [visitor for visitor in present if not visitor.is_asking]:
+        return min(without_request, key=lambda visitor: (visitor.is_sending_head, visitor.since))
+    behind = [visitor for visitor in present if not visitor.is_following and visitor.unread()]
+    return min(behind, key=lambda visitor: visitor.since, default=None)
+
+
+class Visitors:
+    """The open connections of the admin interface."""
+
+    def __init__(self, max_connections: int) -> None:
+        """Start empty."""
+        self._max = max_connections
+        self._present: set[Connection] = set()
+        self._lines = RateLimit()
+
+    def add(self, visitor: Connection) -> None:
+        """Add a visitor whose connection was accepted."""
+        self._present.add(visitor)
+
+    def remove(self, visitor: Connection) -> None:
+        """Remove a visitor whose connection has ended."""
+        self._present.discard(visitor)
+
+    def has_room(self) -> bool:
+        """Return True if another connection may be accepted; close an old one for it if that is necessary."""
+        return len(self._present) < self._max or self.make_room()
+
+    def make_room(self) -> bool:
+        """Close one connection; return False if none may be closed."""
+        visitor = visitor_to_close(self._present)
+        suppressed = self._lines.admit(time.monotonic())
+        if suppressed is not None:
+            log.warning(
+                "visitors.crowded",
+                connections=len(self._present),
+                suppressed=suppressed,
+                effect="the new connection is closed" if visitor is None else "the oldest idle connection is closed",
+            )
+        if visitor is None:
+            return False
+        self._present.discard(visitor)
+        visitor.cut_off()
+        return True
+
+    def accept_failed(self, error: OSError) -> None:
+        """Close one connection after the process could not accept another because it has no descriptor left."""
+        suppressed = self._lines.admit(time.monotonic())
+        if suppressed is not None:
+            log.warning(
+                "visitors.not_accepted",
+                error=str(error),
+                suppressed=suppressed,
+                effect=f"no connection is accepted for {EXHAUSTED_S:g} s; the oldest idle connection is closed",
+            )
+        if (visitor := visitor_to_close(self._present)) is not None:
+            self._present.discard(visitor)
+            visitor.cut_off()
+
+    def cut_off_handshakes(self) -> None:
+        """Close the connections whose TLS handshake is not complete."""
+        for each in tuple(self._present):
+            if isinstance(each, Handshake):
+                each.cut_off()
+
+    async def cut_off_stalled_readers(self, interval_s: float) -> None:
+        """Disconnect visitors that have read nothing of their answers for `interval_s`. Runs until it is cancelled."""
+        read: dict[Connection, int] = {}
+        while True:
+            await pause(interval_s)
+            before, read = read, {}
+            for visitor in tuple(self._present):
+                if not (unread := visitor.unread()):
+                    continue
+                read[visitor] = visitor.sent - unread
+                if read[visitor] <= before.get(visitor, read[visitor] - 1):
+                    visitor.cut_off()
+
+
+@asynccontextmanager
+async def serving_at(
+    listen: str,
+    app: web.Application,
+    limits: ConnectionLimits,
+    socket_group: str | None,
+    certificate: ListenerCertificate | None,
+) -> AsyncIterator[None]:
+    """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails.
+
+    With a certificate, connections speak TLS.
+    """
+    runner = web.AppRunner(app, access_log=None, handle_signals=False, shutdown_timeout=limits.stop_s)
+    await runner.setup()
+    server = runner.server
+    if server is None:
+        raise AssertionError("the runner has a server after setup()")
+    visitors = Visitors(limits.max_connections)
+    timeouts = RequestTimeouts(limits.head_s, limits.idle_s)
+
+    def make() -> ClientConnection:
+        return ClientConnection(server, visitors, timeouts)
+
+    greet = greet_with(make) if certificate is None else _secure_greeting(certificate, make, visitors, limits.head_s)
+    pace = RateLimiter(time.monotonic)
+    try:
+        async with listening(listen, socket_group) as sockets:
+            parts = [
+                asyncio.create_task(accept_connections(each, greet, visitors, pace), name="visitors")
+                for each in sockets
+            ]
+            readers = visitors.cut_off_stalled_readers(limits.read_check_interval_s)
+            parts.append(asyncio.create_task(readers, name="readers"))
+            if certificate is not None:
+                parts.append(asyncio.create_task(certificate.follow(), name="certificate"))
+            try:
+                yield
+            finally:
+                for part in parts:
+                    part.cancel()
+                visitors.cut_off_handshakes()
+                await asyncio.gather(*parts, return_exceptions=True)
+    finally:
+        await runner.cleanup()
+
+
+def _secure_greeting(certificate: ListenerCertificate, make: MakeVisitor, visitors: Visitors, within_s: float) -> Greet:
+    """Return the greeting of connections that speak TLS: a handshake, with the certificate of the moment."""
+    pace = RateLimiter(time.monotonic, INTERVAL_S)
+
+    async def greet(connection: socket.socket) -> None:
+        Handshake(connection, certificate.context, make, visitors, within_s, pace)
+
+    return greet

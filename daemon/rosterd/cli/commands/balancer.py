@@ -78,6 +78,6 @@ def handover(
     settings: SettingsFile = None,
 ) -> int:
     """Have another balancer take the address of `rosterd init --vip`, for example before this machine is restarted."""
-    from rosterd.cli import address_handover
+    from rosterd.cli import shared_address as address_handover
 
     return address_handover.end_handover() if end else address_handover.hand_over(settings)

@@ -27,7 +27,7 @@ def check(settings: SettingsFile = None) -> int:
     from rosterd.config.render_child import RenderChild
 
     with closing(RenderChild()) as child:
-        from rosterd.cli import file_check
+        from rosterd.cli import dry_run as file_check
 
         return file_check.check(settings, child)
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 from rosterd.model import Endpoint
-from rosterd.proxy.config_text.config_lines import config_lines
+from rosterd.proxy.config_text.lines import config_lines
 from rosterd.settings import bind_endpoints
 
 _UNKNOWN = frozenset("\\$")

@@ -1,21 +1,4 @@
-"""HAProxy's server state file, by which the servers' health survives a reload.
-
-A new worker regards every server as up until the server's first check has failed, unless HAProxy reads the servers'
-state from a file. Pure: the content of the file, and the lines of a configuration that make HAProxy read it. Rules:
-
-- The file is written for one reload and emptied after it, so that a later start of HAProxy never reads stale health.
-- The file has only servers that get no traffic, and only if a check or an agent can bring them back (`new_servers.py`
-  adds those that are new). The state in a row is "down", "stopping", or the answer of the server's agent: drain,
-  maintenance or a weight of 0. A row has no address, and no weight, drain or maintenance of another origin: the
-  configuration has those. Servers without a row start as they do without the file.
-- A server that takes traffic whatever its check says has a row too, by which its check stays off: a new worker would
-  take all such servers out with their first checks.
-- A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
-  fields, and so undo an edit of them.
-
-Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
-"load-server-state-from-file"; `src/server_state.c`.
-"""
+"""HAProxy's server state file, by which health survives a reload and new servers wait for their first check."""
 
 from __future__ import annotations
 
@@ -23,10 +6,98 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
+from itertools import groupby
 
-from rosterd.model import AdminState, ServerKey
-from rosterd.proxy.config_text.server_lines import CheckedServer, checked_servers
-from rosterd.proxy.runtime_api.show_servers_state import HealthRow, health_rows
+from rosterd.model import Address, AdminState, RunningServer, ServerKey
+from rosterd.proxy.config_text.parser import CheckedServer, checked_servers
+from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
+
+# Servers that are new with a reload wait for their first health check, like those that are added at run time.
+#
+# A new worker would regard them as up until a check has failed. So they begin in the state `stopping`, by rows in the
+# server state file (`state_file.py`), and the first check that passes lets the requests in. Rules:
+#
+# - A server that moves to another address or port is a new one too.
+# - Most of the servers that take a service's requests now must go on with that. Where the reload replaces them, or
+# takes
+#   them out by `weight 0` or `disabled`, the new ones have to serve at once.
+# - The configuration must have `max-spread-checks`. Without it, HAProxy may wait a whole interval before the first
+# check.
+# - Only a server with a health check and a literal address has a row, and none whose line says how it starts
+# (`disabled`,
+#   `init-state`, `agent-check`, `track`), or that one failed check takes it down (`fall 1`): it would need `rise`
+#   checks.
+
+_SPREAD = re.compile(r"(?m)^[ \t]*max-spread-checks\b")
+
+_STOPPING = 3
+"""A value of srv_op_state: one check that passes ends this state."""
+
+
+def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: str) -> str:
+    """Return the rows of the state file for the servers that `text` has and `backends`, which run now, do not have."""
+    if not _SPREAD.search(text):
+        return ""
+    rows = []
+    for backend, found in groupby(checked_servers(text).items(), key=lambda item: item[0][0]):
+        running, wanted = backends.get(backend, {}), {name: server for (_, name), server in found}
+        if _most_stay(running, wanted):
+            rows += [
+                _row(backend, name, server) for name, server in wanted.items() if _is_new(running.get(name), server)
+            ]
+    return "".join(rows)
+
+
+def _most_stay(running: Mapping[str, RunningServer], wanted: Mapping[str, CheckedServer]) -> bool:
+    serving = [server for server in running.values() if server.serves]
+    staying = [server for server in serving if _goes_on(server, wanted.get(server.name))]
+    return len(staying) * 2 > len(serving)
+
+
+def _goes_on(server: RunningServer, wanted: CheckedServer | None) -> bool:
+    return wanted is not None and not wanted.is_out and not _moves(server, wanted)
+
+
+def _is_new(running: RunningServer | None, wanted: CheckedServer) -> bool:
+    return wanted.starts_up and (_location(wanted.endpoint) is not None if running is None else _moves(running, wanted))
+
+
+def _moves(running: RunningServer, wanted: CheckedServer) -> bool:
+    location = _location(wanted.endpoint)
+    return location is not None and location != (running.address, running.port)
+
+
+def _location(endpoint: str) -> tuple[Address, int] | None:
+    """Return address and port of an endpoint; None if they cannot be compared, as those of a host name."""
+    host, _, port = endpoint.rpartition(":")
+    try:
+        return ip_address(host.strip("[]")), int(port)
+    except ValueError:
+        return None
+
+
+def _row(backend: str, name: str, server: CheckedServer) -> str:
+    port = server.endpoint.rpartition(":")[2]
+    return f"0 {backend} 0 {name} - {_STOPPING} 0 0 0 0 1 0 0 6 0 0 0 - {port} -\n"
+
+
+# HAProxy's server state file, by which the servers' health survives a reload.
+#
+# A new worker regards every server as up until the server's first check has failed, unless HAProxy reads the servers'
+# state from a file. Pure: the content of the file, and the lines of a configuration that make HAProxy read it. Rules:
+#
+# - The file is written for one reload and emptied after it, so that a later start of HAProxy never reads stale health.
+# - The file has only servers that get no traffic, and only if a check or an agent can bring them back (`new_servers.py`
+#   adds those that are new). The state in a row is "down", "stopping", or the answer of the server's agent: drain,
+#   maintenance or a weight of 0. A row has no address, and no weight, drain or maintenance of another origin: the
+#   configuration has those. Servers without a row start as they do without the file.
+# - A server that takes traffic whatever its check says has a row too, by which its check stays off: a new worker would
+#   take all such servers out with their first checks.
+# - A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
+#   fields, and so undo an edit of them.
+#
+# Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
+# "load-server-state-from-file"; `src/server_state.c`.
 
 NO_HEALTH = "1\n"
 """The content without a row: only the format's version. HAProxy 2.6 warns if the file is missing."""
@@ -37,7 +108,6 @@ _LOAD = "load-server-state-from-file"
 # Values of srv_op_state, and the bits of srv_admin_state that an agent can set.
 _DOWN = 0
 _RUNNING = 2
-_STOPPING = 3
 _IGNORED = " 17 2 100 2 0 0 0 -"
 """The fields of a check that is off after it has failed. HAProxy lowers its health of 100 to the possible maximum."""
 

@@ -1,21 +1,122 @@
-"""The commands of HAProxy's master, and the parsers of their answers. No I/O.
-
-Differences between versions that an answer shows are handled here: from 2.7 on the master answers `reload` when the
-reload has ended; before 2.7 the answer comes at once and is empty.
-
-Source: HAProxy's management guide, "Master CLI", 2.6 and 3.0.
-"""
+"""HAProxy's master CLI: commands and parsers, versions, messages, and the sessions of old workers."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from typing import TypeAlias
 
-from rosterd.proxy.runtime_api.answer_text import check_ending, garbled, last_line
-from rosterd.proxy.runtime_api.messages import Messages, parse_messages
-from rosterd.proxy.runtime_api.versions import OLDEST, Version, version_of
+from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line, number
+
+
+@dataclass(frozen=True, slots=True)
+class Messages:
+    """HAProxy's alerts and warnings without their prefixes; one message may have several lines."""
+
+    alerts: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+
+_MESSAGE = re.compile(r"\[(?P<level>[A-Z]+)\]\s+\(\d+\) : (?:config : )?(?P<text>.*)")
+
+# Messages that follow the important message and add no information.
+_SUMMARIES = (
+    "Error(s) found in configuration file",
+    "Fatal errors found in configuration",
+    "Loading failure!",
+    "[haproxy.main()] Some protocols failed to start their listeners! Exiting.",
+    "Former worker",
+    "exit-on-failure: killing every processes with SIG",
+    "Fatal error(s) found, exiting.",
+    # Only 2.6 warns of this; a start without the file is correct.
+    "config: Can't open global server state file",
+)
+
+
+def parse_messages(text: str) -> Messages:
+    """Parse the alerts and warnings that HAProxy writes to standard error, or in the answer to a failed `reload`.
+
+    A line that starts with a blank continues the message before it. Other lines without a level are left out. The
+    messages are for the operator, so this function never raises.
+    """
+    found: list[tuple[str, str]] = []
+    for line in text.splitlines():
+        if match := _MESSAGE.fullmatch(line):
+            found.append((match["level"], match["text"].strip()))
+        elif found and line.startswith((" ", "\t")):
+            level, said = found[-1]
+            found[-1] = (level, f"{said}\n{line.strip(' |')}")
+    kept = [(level, said) for level, said in found if not said.startswith(_SUMMARIES)]
+    return Messages(
+        alerts=tuple(said for level, said in kept if level in {"ALERT", "EMERG"}),
+        warnings=tuple(said for level, said in kept if level == "WARNING"),
+    )
+
+
+# The differences between HAProxy 2.6 and 3.4 that affect the commands to it.
+#
+# `proxy/runtime_api/master.py` handles the differences that an answer shows: the reply to `reload`, and the process
+# list
+# after a failed reload. An answer without a version counts as the oldest version. `proxy/runtime_api/actions.py` has
+# one
+# form of a batch for all versions.
+#
+# The tables were verified by experiment on 2.6.12, 2.8.25, 3.0.11, 3.2.26 and 3.4.7. An option that is in no table is
+# sent; if HAProxy refuses it, the refusal is a reason to reload.
+
+Version: TypeAlias = tuple[int, int]
+
+OLDEST: Version = (2, 6)
+
+_REFUSED_BY_ADD_SERVER = frozenset(
+    {"redir", "stick", "non-stick", "no-check", "no-agent-check", "namespace", "log-proto"}
+)
+"""Options of a server line that no version accepts at run time."""
+
+_ADD_SERVER_SINCE: Mapping[str, Version] = {"cookie": (2, 8)}
+"""Options that older versions accept only in the file."""
+
+DYNAMIC_COOKIE_SINCE: Version = (2, 8)
+"""In older versions, a server that is added at run time gets no cookie from `cookie NAME dynamic`, so its clients lose
+their persistence."""
+
+DEFAULTS_SINCE: Mapping[str, Version] = {"sni-auto": (3, 3), "check-sni-auto": (3, 3)}
+"""Options that are the default since that version, and that `add server` then refuses."""
+
+
+BACKENDS_SINCE: Version = (3, 4)
+"""Older versions make and remove no backend at run time."""
+
+CHROOT_AUTO_SINCE: Version = (3, 4)
+"""In older versions, `chroot auto` names a directory `auto`."""
+
+CHROOT_NEEDS_RIGHT_BEFORE: Version = (3, 3)
+"""In older versions, a `chroot` without the right to it ends HAProxy; since then it is a warning."""
+
+
+RELOAD_ANSWERS_SINCE: Version = (2, 7)
+"""Older versions answer `reload` at once and with an empty text, or not at all."""
+
+
+def version_of(text: str) -> Version:
+    """Return the version in a text such as `2.6.12-1+deb12u4` as (2, 6); the oldest supported one if it has none."""
+    found = re.match(r"(\d+)\.(\d+)", text)
+    return (int(found[1]), int(found[2])) if found else OLDEST
+
+
+def is_refused_by_add_server(option: str, version: Version) -> bool:
+    """True if this version accepts the option only in the file."""
+    return option in _REFUSED_BY_ADD_SERVER or version < _ADD_SERVER_SINCE.get(option, OLDEST)
+
+
+# The commands of HAProxy's master, and the parsers of their answers.
+#
+# Differences between versions that an answer shows are handled here: from 2.7 on the master answers `reload` when the
+# reload has ended; before 2.7 the answer comes at once and is empty.
+#
+# Source: HAProxy's management guide, "Master CLI", 2.6 and 3.0.
 
 SHOW_PROC = "show proc"
 RELOAD = "reload"
@@ -133,3 +234,63 @@ def parse_reload(text: str) -> ReloadAnswer:
 
 
 _BUSY = "Another reload is still in progress"
+
+
+# The sessions of HAProxy's old workers, from `show sess`.
+#
+# A session is a request, or a connection of a TCP service. After a reload, the old worker ends with its last
+# connection.
+
+SHOW_SESSIONS = "show sess"
+SHOW_OLD_WORKER = f"show info;{SHOW_SESSIONS}"
+
+_SESSION = re.compile(r"(?m)^(0x[0-9a-f]+): proto=\S+ src=(\S*) fe=\S+ be=(\S+) srv=(\S+) .*? age=(\S*)")
+_CONNECTIONS = re.compile(r"(?m)^CurrConns: (.*)$")
+_NONE = ("<NONE>", "<none>")
+
+_UNITS = {"d": 86400, "h": 3600, "m": 60, "s": 1}
+_PARTS_OF_AGE = re.compile(r"(\d+)([dhms])")
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """A session of a service; `server` is empty while it has none. `id` is HAProxy's own, for `shutdown session`."""
+
+    id: str
+    client: str
+    service: str
+    server: str
+    age_s: int
+
+
+@dataclass(frozen=True, slots=True)
+class OldWorker:
+    """A worker that finishes its connections, idle ones included.
+
+    `since` is when it was first seen as an old one, in monotonic seconds. `connections` and `sessions` are None if the
+    worker does not answer.
+    """
+
+    pid: int
+    since: float
+    connections: int | None
+    sessions: tuple[Session, ...] | None
+
+
+def connections_in(text: str) -> int:
+    """Return the number of client connections in an answer to `SHOW_OLD_WORKER`. Raises `ProxyGarbled`."""
+    found = _CONNECTIONS.search(text)
+    return number(SHOW_OLD_WORKER, found[1] if found else "")
+
+
+def sessions_in(text: str) -> Iterator[Session]:
+    """Yield the sessions of services in an answer to `SHOW_SESSIONS`; requests on HAProxy's own sockets are none."""
+    for found in _SESSION.finditer(text):
+        session, client, service, server, age = found.groups()
+        if service not in _NONE:
+            yield Session(session, client, service, "" if server in _NONE else server, _seconds(age))
+
+
+def _seconds(age: str) -> int:
+    """Return the seconds in an age such as `1h05m`."""
+    return sum(int(count) * _UNITS[unit] for count, unit in _PARTS_OF_AGE.findall(age))

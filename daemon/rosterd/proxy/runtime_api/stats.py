@@ -1,23 +1,205 @@
-"""The traffic of each server, from HAProxy's `show stat`. No I/O.
-
-The figures are for display only; the daemon decides nothing by them. They are those of the current worker: they do not
-include the connections that an old worker still serves after a reload, and a new worker starts to count at zero.
-"""
+"""Parsers of `show stat`: check results, and the traffic of servers and services."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from rosterd.errors import ProxyGarbled
 from rosterd.model import ServerKey
-from rosterd.proxy.runtime_api.service_counters import SHOW_SERVICES
-from rosterd.proxy.runtime_api.show_stat import StatTables, stat_rows
+from rosterd.model.running import CheckFailure
+from rosterd.proxy.runtime_api.responses import check_ending, garbled, number
+from rosterd.weights.ejection import Counters
+
+SHOW_SERVER_STAT = "show stat -1 4 -1"
+"""The command for the rows of all servers."""
+
+_TEXT, _NUMBER, _SKIPPED = "([^,\n]*+)", "([0-9]{1,19})", "[^,\n]*+"
+"""The cells of a row: a text that is read, a number, and a cell that is not read."""
+
+
+def parse_sessions(text: str) -> Mapping[ServerKey, int]:
+    """Parse answers to `show stat` for servers: current requests to each (service, server), queued ones included."""
+    rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname"), numbers=("qcur", "scur"))
+    return {(service, server): int(queued) + int(running) for service, server, queued, running in rows}
+
+
+def stat_rows(command: str, text: str, *, texts: Sequence[str], numbers: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    """Parse answers to `show stat`: yield the columns `texts` and `numbers` of each row, the numbers as digits."""
+    check_ending(command, text)
+    tables = StatTables(command, texts=texts, numbers=numbers)
+    yield from tables.rows(text)
+    tables.check_end()
+
+
+class StatTables:
+    """Reads answers to `show stat` line by line, while HAProxy still writes the rest.
+
+    Each answer begins with the names of its columns, and ends with an empty line. The rest of a line after the last
+    column that is read, with texts that servers have sent, is not looked at.
+    """
+
+    def __init__(self, command: str, *, texts: Sequence[str], numbers: Sequence[str]) -> None:
+        """Read these columns, at least one of each kind."""
+        self._command = command
+        self._texts = texts
+        self._numbers = numbers
+        self._row: re.Pattern[str] | None = None  # as the last columns say; None between two answers
+        self._places: tuple[int, ...] = ()
+
+    def rows(self, lines: str) -> Iterator[tuple[str, ...]]:
+        """Yield the columns of each row in the next complete lines, the numbers as digits. Raises `ProxyGarbled`."""
+        at = 0
+        while at < len(lines):
+            if self._row is not None and (row := self._row.match(lines, at)):
+                yield row.group(*self._places)
+                at = row.end()
+            else:
+                end = lines.find("\n", at)
+                line = lines[at:] if end < 0 else lines[at:end]
+                self._begin_or_end(line)
+                at += len(line) + 1
+
+    def check_end(self) -> None:
+        """Raise `ProxyGarbled` unless the last answer is complete."""
+        if self._row is not None or not self._places:
+            raise ProxyGarbled(f"HAProxy's answer to '{self._command}' was cut short")
+
+    def _begin_or_end(self, line: str) -> None:
+        """Take a line that is no row: the names of the columns, or the empty line after an answer."""
+        if not line:
+            self._row = None
+            return
+        if self._row is not None:
+            raise garbled(self._command, line)
+        columns = line.removeprefix("# ").split(",")
+        wanted = (*self._texts, *self._numbers)
+        if not set(wanted) <= set(columns):
+            raise garbled(self._command, line)
+        kinds = dict.fromkeys(self._texts, _TEXT) | dict.fromkeys(self._numbers, _NUMBER)
+        found = sorted(wanted, key=columns.index)
+        cells = (kinds.get(column, _SKIPPED) for column in columns[: columns.index(found[-1]) + 1])
+        self._row = re.compile(f"{','.join(cells)}(?:,[^\n]*)?\n")
+        self._places = tuple(found.index(column) + 1 for column in wanted)
+
+
+# The results of health checks.
+#
+# `show servers state` has a number for each result, `show stat` a short name such as L4CON. Source: the enumeration
+# `healthcheck_status` of HAProxy, the same from 2.6 to 3.4.
+
+_FAILURES: Final = (
+    (4, "HANA", CheckFailure.TRAFFIC),
+    (5, "SOCKERR", CheckFailure.NO_SOCKET),
+    (7, "L4TOUT", CheckFailure.CONNECT_TIMEOUT),
+    (8, "L4CON", CheckFailure.REFUSED),
+    (10, "L6TOUT", CheckFailure.TLS_TIMEOUT),
+    (11, "L6RSP", CheckFailure.TLS),
+    (12, "L7TOUT", CheckFailure.TIMEOUT),
+    (13, "L7RSP", CheckFailure.RESPONSE),
+    (17, "L7STS", CheckFailure.STATUS),
+    (18, "PROCERR", CheckFailure.PROGRAM),
+    (19, "PROCTOUT", CheckFailure.PROGRAM_TIMEOUT),
+)
+
+_BY_NUMBER: Final = {number: failure for number, _, failure in _FAILURES}
+FAILURES_BY_NAME: Final = {name: failure for _, name, failure in _FAILURES}
+PASSED_NAMES: Final = frozenset({"L4OK", "L6OK", "L7OK", "L7OKC", "PROCOK"})
+
+
+def check_failure(status: int) -> CheckFailure:
+    """Return why a health check failed, by `srv_check_status`."""
+    return _BY_NUMBER.get(status, CheckFailure.NONE)
+
+
+def status_question(ids: Iterable[int]) -> str:
+    """Return the command for the HTTP status of the last check of these servers; `show servers state` lacks it."""
+    return ";".join(f"show stat -1 4 {number}" for number in sorted(set(ids)))
+
+
+def statuses_in(text: str) -> Mapping[ServerKey, str]:
+    """Parse the answer to `status_question`; a check that is running has no status. Raises `ProxyGarbled`."""
+    rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname", "check_code"), numbers=("sid",))
+    return {(service, server): code for service, server, code, _ in rows if code not in ("", "0")}
+
+
+# The request counters of each server, from HAProxy's `show stat`.
+#
+# They count from the start of the current worker, unless `proxy.keep_counters` is set.
+
+_COLUMNS = ("stot", "eresp", "cli_abrt", "hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_other", "hrsp_5xx")
+
+
+def counters_in(text: str) -> Iterator[tuple[ServerKey, Counters]]:
+    """Yield the counters of each server in a response to `SHOW_SERVER_STAT`. Servers of TCP services have no statuses.
+
+    Raises `ProxyGarbled`, possibly after some servers: the caller must discard those.
+    """
+    for service, server, *cells in stat_rows(
+        SHOW_SERVER_STAT, text, texts=("pxname", "svname", *_COLUMNS), numbers=("scur",)
+    ):
+        sent, broken, aborted, *statuses, active = (number(SHOW_SERVER_STAT, cell or "0") for cell in cells)
+        yield (service, server), Counters(sent, sum(statuses), statuses[-1], broken, aborted, active)
+
+
+# The counters of each service, from HAProxy's `show stat`.
+#
+# They count from the start of the current worker: after a reload they begin at zero, unless
+# `proxy.keep_counters` is set.
+
+SHOW_SERVICES = "show stat -1 2 -1"
+"""The command for the backends (2) of all proxies: its answer does not grow with the number of servers."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceCounters:
+    """What a service has done since its worker started.
+
+    `client_errors` and `server_errors` are answers with 4xx and 5xx, HAProxy's own included; both are 0 for a TCP
+    service. `retries` is the number of attempts that went to another server, or to the same one again. `mean_ms` is the
+    mean time to the first byte of the last 1,024 answers.
+    """
+
+    requests: int
+    client_errors: int
+    server_errors: int
+    retries: int
+    mean_ms: int
+
+
+def service_counters_in(text: str) -> Mapping[str, ServiceCounters]:
+    """Return the counters in an answer to `SHOW_SERVICES`, by service. Raises `ProxyGarbled`."""
+    rows = stat_rows(
+        SHOW_SERVICES,
+        text,
+        texts=("pxname", "hrsp_4xx", "hrsp_5xx", "rtime"),
+        numbers=("stot", "wretr", "wredis"),
+    )
+    return {
+        service: ServiceCounters(
+            int(requests), _optional(refused), _optional(failed), int(retried) + int(moved), _optional(mean)
+        )
+        for service, refused, failed, mean, requests, retried, moved in rows
+    }
+
+
+def _optional(text: str) -> int:
+    """Return a number that HAProxy leaves out for TCP services."""
+    return number(SHOW_SERVICES, text or "0")
+
+
+# The traffic of each server, from HAProxy's `show stat`.
+#
+# The figures are for display only; the daemon decides nothing by them. They are those of the current worker: they do
+# not
+# include the connections that an old worker still serves after a reload, and a new worker starts to count at zero.
 
 SHOW_TRAFFIC = "show stat -1 6 -1"
 """The command for the backends (2) and the servers (4) of all proxies."""
 
-MAX_ASKED = 100
+MAX_STAT_QUERIES = 100
 """Maximum number of servers that are asked for one by one: HAProxy searches for each among all of them."""
 
 _WHOLE_SERVICE = "BACKEND"

@@ -30,11 +30,11 @@ from rosterd.model import (
     Runtime,
     SetWeight,
 )
-from rosterd.proxy.config_text.contents import section_names
+from rosterd.proxy.config_text.parser import section_names
 from rosterd.proxy.runtime_api.actions import is_word
-from rosterd.proxy.runtime_api.versions import BACKENDS_SINCE, version_of
-from rosterd.reconcile.planning.running_text import RunningText
-from rosterd.reconcile.planning.runtime_step import FIRST_CHECK
+from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
+from rosterd.reconcile.planning.diff import FIRST_CHECK
+from rosterd.reconcile.planning.running_config import RunningConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class BackendChanges:
 
 
 def backend_changes(
-    desired: Desired, running: Running, text: RunningText, refused: Mapping[Action, str] | None
+    desired: Desired, running: Running, text: RunningConfig, refused: Mapping[Action, str] | None
 ) -> BackendChanges:
     """Compare the backends of the desired text with those that HAProxy has.
 
@@ -76,7 +76,7 @@ def backend_changes(
     return BackendChanges((), frozenset(), tuple(reasons)) if reasons else BackendChanges(new, gone)
 
 
-def leaving_services(desired: Desired, running: Running, text: RunningText) -> frozenset[str]:
+def leaving_services(desired: Desired, running: Running, text: RunningConfig) -> frozenset[str]:
     """Return the backends that HAProxy has and the desired text has not.
 
     HAProxy shows those that have servers, which an earlier process may have left, and the text the others.
@@ -96,7 +96,7 @@ def with_leaving(desired: Desired, gone: frozenset[str]) -> Desired:
     return replace(desired, backends=(*desired.backends, *(Backend(name, ()) for name in sorted(gone))))
 
 
-def with_backends(plan: Plan, changes: BackendChanges, running: Running, text: RunningText) -> Plan:
+def with_backends(plan: Plan, changes: BackendChanges, running: Running, text: RunningConfig) -> Plan:
     """Return the plan with the changes of backends; a reload brings them all, so nothing is done for them before."""
     new = frozenset(each.service for each in changes.new)
     if isinstance(plan, Reload):
@@ -125,7 +125,7 @@ def _obstacles(
     new: tuple[AddBackend, ...],
     gone: frozenset[str],
     desired: Desired,
-    text: RunningText,
+    text: RunningConfig,
     refused: Mapping[Action, str],
 ) -> Iterator[Reason]:
     bases = text.contents.backends.bases if text.contents else {}

@@ -8,17 +8,17 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, replace
 from operator import attrgetter
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_types import Variables
 from rosterd.config.template_variables import variables
 from rosterd.members.table import Table
 from rosterd.model import Desired
 from rosterd.model.layered import changed_keys
-from rosterd.policy import Decision, Lines, View, decide
+from rosterd.policy import Decision, PolicyInput, ServersByBackend, decide
 from rosterd.policy.incremental import Past, decide_changes
 
 _rest_of = attrgetter(
-    *(each.name for each in fields(View) if each.compare and each.name not in {"served", "answering"})
+    *(each.name for each in fields(PolicyInput) if each.compare and each.name not in {"served", "answering"})
 )
 """Returns the values of a view besides the lines and the results of health checks."""
 
@@ -28,8 +28,8 @@ class Outcome:
     """What was decided and rendered, with the values that it was made from."""
 
     table: Table
-    blueprint: Blueprint
-    view: View
+    blueprint: ConfigRevision
+    view: PolicyInput
     decision: Decision
     desired: Desired
 
@@ -51,12 +51,12 @@ class Outcome:
         backends, balancers = self.desired.backends, self.blueprint.balancers
         return variables(self.desired.structure, aside, settings.services, backends, balancers, settings.tls)
 
-    def decision_after(self, table: Table, view: View, now: float) -> Decision | None:
+    def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
         """Return the decision that follows this one by the same blueprint; None if `decide` has to make it."""
         settings, past = self.blueprint.settings, Past(self.table, self.view, self.decision)
         return decide_changes(past, table, self.blueprint.ports, view, settings.policy, now)
 
-    def is_up_to_date(self, table: Table, blueprint: Blueprint, view: View, now: float) -> bool:
+    def is_up_to_date(self, table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float) -> bool:
         """Return whether a new decision from these values would be the same."""
         review_at = self.decision.review_at
         if review_at is not None and review_at <= now:
@@ -67,7 +67,7 @@ class Outcome:
             return False
         return (self.table, self.blueprint, _rest_of(self.view)) == (table, blueprint, _rest_of(view))
 
-    def _has_same_relevant_checks(self, view: View) -> bool:
+    def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed. Only kept servers' health can."""
         decision = self.decision
         if view.damped_until or decision.loose_holds:
@@ -75,7 +75,7 @@ class Outcome:
         changed = changed_keys(self.view.answering, view.answering) if decision.held else ()
         return not any(name in decision.holds.get(service, ()) for service, name in changed)
 
-    def _is_unaffected_by(self, served: Lines) -> bool:
+    def _is_unaffected_by(self, served: ServersByBackend) -> bool:
         """Return whether the decision stays the same with these server lines.
 
         It does when they are its own result, unless servers of absent members are kept: these count for more among the
@@ -85,7 +85,7 @@ class Outcome:
 
 
 def next_decision(
-    table: Table, blueprint: Blueprint, view: View, now: float, last: Outcome | None
+    table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
 ) -> tuple[Decision, Desired | None]:
     """Return the decision, and what HAProxy should run by it: None if that has to be rendered.
 

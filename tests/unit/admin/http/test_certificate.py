@@ -15,9 +15,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.admin.client import ask, follow
-from rosterd.admin.http.certificate import ListenerCertificate, certificate_of
-from rosterd.admin.http.connections import ConnectionLimits
-from rosterd.admin.http.handshake import INTERVAL_S
+from rosterd.admin.http.listener import INTERVAL_S, ConnectionLimits, ListenerCertificate, certificate_of
 from rosterd.admin.server import Access, serving
 from rosterd.errors import DaemonUnreachable, SettingsError
 from rosterd.settings import AdminSettings

@@ -14,11 +14,10 @@ import pytest
 import pytest_asyncio
 from structlog.testing import capture_logs
 
-from rosterd.admin.http.connections import ConnectionLimits
 from rosterd.admin.http.contract import STREAM
-from rosterd.admin.http.listener import EXHAUSTED_S
+from rosterd.admin.http.listener import EXHAUSTED_S, ConnectionLimits
 from rosterd.admin.server import serving
-from rosterd.telemetry.event_buffer import EventBuffer
+from rosterd.telemetry.events import EventBuffer
 from tests.support.insight import insight
 from tests.support.loopback import free_port
 from tests.support.reports import EARLY

@@ -7,7 +7,7 @@ import asyncio
 import aiohttp
 import pytest
 
-from rosterd.admin.http.host_header import authority_of, is_allowed
+from rosterd.admin.http.responses import authority_of, is_allowed
 from rosterd.admin.server import Access, serving
 from tests.support.insight import insight
 from tests.support.loopback import free_port

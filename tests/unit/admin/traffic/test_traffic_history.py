@@ -7,18 +7,17 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.admin.traffic.charts import HEIGHT, ROWS, charts, span_of
-from rosterd.admin.traffic.traffic_answer import traffic_answer
-from rosterd.admin.traffic.traffic_history import MAX_SERVICES, SLOT_S, SLOTS, Slot, TrafficHistory
-from rosterd.proxy.runtime_api.service_counters import Counters
+from rosterd.admin.charts import HEIGHT, ROWS, charts, span_of
+from rosterd.admin.traffic import MAX_SERVICES, SLOT_S, SLOTS, Slot, TrafficHistory, traffic_answer
+from rosterd.proxy.runtime_api.stats import ServiceCounters
 from tests.support.traffic import busy_hour
 
 AT = 50_000.0
-FIRST = Counters(requests=1000, client_errors=10, server_errors=5, retries=2, mean_ms=12)
-SECOND = Counters(requests=1100, client_errors=11, server_errors=5, retries=4, mean_ms=15)
+FIRST = ServiceCounters(requests=1000, client_errors=10, server_errors=5, retries=2, mean_ms=12)
+SECOND = ServiceCounters(requests=1100, client_errors=11, server_errors=5, retries=4, mean_ms=15)
 
 
-def history(*readings: tuple[int, Counters]) -> TrafficHistory:
+def history(*readings: tuple[int, ServiceCounters]) -> TrafficHistory:
     """Return the history of a service whose counters were read in these periods."""
     found = TrafficHistory()
     for slot, counters in readings:

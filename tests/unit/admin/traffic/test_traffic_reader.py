@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.http.single_flight import KEPT_S, SingleFlight
-from rosterd.admin.traffic.traffic_reader import TrafficReader, read_traffic
-from rosterd.proxy.runtime_api.stats import MAX_ASKED, Reading
+from rosterd.admin.cache import KEPT_S, SingleFlight
+from rosterd.admin.sources import TrafficReader, read_traffic
+from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, Reading
 from rosterd.proxy.socket import HAProxySocket
 from tests.support.waiting import until
 
@@ -121,7 +121,7 @@ async def test_questions_for_few_servers_use_a_small_part_of_haproxys_time(proxy
 
 async def test_figures_of_many_servers_are_read_with_those_of_all(proxy: Proxy) -> None:
     reader = TrafficReader(HAProxySocket(proxy.path, 5.0), lambda: proxy.now)
-    await reader.latest_of(range(MAX_ASKED + 1))
+    await reader.latest_of(range(MAX_STAT_QUERIES + 1))
     assert proxy.questions == ["show stat -1 6 -1"]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.model import Backend
-from rosterd.proxy.config_text.check_factors import factors_in, with_factors
+from rosterd.proxy.config_text.parser import factors_in, with_factors
 
 
 def test_factors_are_read_back_from_the_text_that_records_them() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.proxy.config_text.config_errors import explain, template_line
+from rosterd.proxy.config_text.diagnostics import explain, template_line
 
 TEMPLATE = """\
 {% for service in services %}

@@ -6,9 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.proxy.config_text.config_lines import ConfigSection, config_lines, sections_for, template_numbers
-from rosterd.proxy.config_text.contents import read_contents
-from rosterd.proxy.config_text.server_lines import ServerLines
+from rosterd.proxy.config_text.lines import ConfigSection, config_lines, sections_for, template_numbers
+from rosterd.proxy.config_text.parser import ServerLines, read_contents
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import FrameLine, LineChange
-from rosterd.proxy.config_text.contents import frame_changes, frame_digest, read_contents
+from rosterd.proxy.config_text.parser import frame_changes, frame_digest, read_contents
 
 MEMBERS = {"nodes": frozenset({"a", "b"})}
 TEXT = "global\n    maxconn 9\nbackend nodes\n    # two\n    server a 10.0.0.1:80 id 1 weight 3 check\n"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.proxy.config_text.known_warnings import KnownWarnings
+from rosterd.proxy.config_text.diagnostics import KnownWarnings
 
 ROOT = "HAProxy was started as root without any 'chroot' directive."
 

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 import pytest
 
 from rosterd.model import AdminState, RunningServer
-from rosterd.proxy.config_text.new_servers import new_server_rows
+from rosterd.proxy.config_text.state_file import new_server_rows
 
 OLD = "server old 192.0.2.1:80 check"
 ROW = "0 nodes 0 new - 3 0 0 0 0 1 0 0 6 0 0 0 - 80 -\n"

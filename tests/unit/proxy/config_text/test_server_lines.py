@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.proxy.config_text.server_lines import Addition, ServerLines
+from rosterd.proxy.config_text.parser import Addition, ServerLines
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 
 DEFAULTS = ("pool-max-conn", "-1", "pool-purge-delay", "5s")

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.model import BackendSections
-from rosterd.proxy.config_text.contents import frame_digest, read_contents
-from rosterd.proxy.config_text.service_sections import without_sections
+from rosterd.proxy.config_text.parser import frame_digest, read_contents, without_sections
 
 TEXT = """\
 defaults all

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.errors import ProxyGarbled
-from rosterd.proxy.runtime_api.answer_text import number, read_address
+from rosterd.proxy.runtime_api.responses import number, read_address
 
 
 @given(st.ip_addresses())

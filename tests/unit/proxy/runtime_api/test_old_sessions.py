@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.errors import ProxyGarbled
-from rosterd.proxy.runtime_api.old_sessions import Session, connections_in, sessions_in
+from rosterd.proxy.runtime_api.master import Session, connections_in, sessions_in
 
 LINES = {
     "2.6": "0x564301c9e620: proto=tcpv4 src=127.0.0.1:46488 fe=traffic be=nodes srv=web1 ts=00 epoch=0 age=1h05m "

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.proxy.runtime_api.recent import Recent
+from rosterd.proxy.runtime_api.responses import Recent
 
 
 class Upper:

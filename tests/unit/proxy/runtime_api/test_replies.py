@@ -11,10 +11,17 @@ from hypothesis import strategies as st
 from rosterd.errors import ProxyGarbled
 from rosterd.model import AdminState, RunningServer
 from rosterd.model.running import CheckFailure
-from rosterd.proxy.runtime_api.master import ReloadAnswer, ReloadOutcome, Worker, parse_proc, parse_reload
-from rosterd.proxy.runtime_api.messages import Messages, parse_messages
-from rosterd.proxy.runtime_api.replies import parse_info, parse_observation
-from rosterd.proxy.runtime_api.show_servers_state import parse_servers_state
+from rosterd.proxy.runtime_api.master import (
+    Messages,
+    ReloadAnswer,
+    ReloadOutcome,
+    Worker,
+    parse_messages,
+    parse_proc,
+    parse_reload,
+)
+from rosterd.proxy.runtime_api.servers_state import parse_servers_state
+from rosterd.proxy.runtime_api.worker import parse_info, parse_observation
 
 FIXTURES = Path(__file__).parents[3] / "fixtures" / "haproxy"
 VERSIONS = ("2.6", "2.8", "3.0", "3.2", "3.4")

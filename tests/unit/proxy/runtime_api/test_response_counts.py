@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.proxy.runtime_api.response_counts import counters_in
+from rosterd.proxy.runtime_api.stats import counters_in
 from rosterd.weights.ejection import Counters
 
 HEADER = "# pxname,svname,scur,stot,eresp,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,cli_abrt"

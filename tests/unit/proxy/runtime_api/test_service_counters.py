@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.errors import ProxyGarbled
-from rosterd.proxy.runtime_api.service_counters import Counters, counters_in
+from rosterd.proxy.runtime_api.stats import ServiceCounters, service_counters_in
 
 HEADER = "# pxname,svname,qcur,stot,wretr,wredis,hrsp_4xx,hrsp_5xx,rtime,\n"
 
@@ -13,7 +13,10 @@ HEADER = "# pxname,svname,qcur,stot,wretr,wredis,hrsp_4xx,hrsp_5xx,rtime,\n"
 def test_counters_are_read_for_each_service() -> None:
     """Retries on the same server and on another server are added. A TCP service has no HTTP counters."""
     answer = f"{HEADER}nodes,BACKEND,0,900,2,3,7,11,12,\ndatabase,BACKEND,0,5,0,0,,,,\n\n"
-    assert counters_in(answer) == {"nodes": Counters(900, 7, 11, 5, 12), "database": Counters(5, 0, 0, 0, 0)}
+    assert service_counters_in(answer) == {
+        "nodes": ServiceCounters(900, 7, 11, 5, 12),
+        "database": ServiceCounters(5, 0, 0, 0, 0),
+    }
 
 
 @pytest.mark.parametrize(
@@ -30,4 +33,4 @@ def test_counters_are_read_for_each_service() -> None:
 def test_garbled_answer_is_an_error(answer: str) -> None:
     """Half an answer would look like an outage."""
     with pytest.raises(ProxyGarbled, match=r"^HAProxy's answer to 'show stat -1 2 -1' "):
-        counters_in(answer)
+        service_counters_in(answer)

@@ -7,9 +7,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from rosterd.errors import ProxyGarbled
-from rosterd.proxy.runtime_api.replies import observation_of, parse_observation
-from rosterd.proxy.runtime_api.show_servers_state import parse_servers_state
-from rosterd.proxy.runtime_api.show_stat import parse_sessions
+from rosterd.proxy.runtime_api.servers_state import parse_servers_state
+from rosterd.proxy.runtime_api.stats import parse_sessions
+from rosterd.proxy.runtime_api.worker import observation_of, parse_observation
 
 RECORDED = (
     "# pxname,svname,qcur,qmax,scur,smax,slim,stot,bin,bout,\n"

@@ -10,8 +10,7 @@ import pytest
 from rosterd.errors import ProxyGarbled
 from rosterd.model import AddServer, AdminState, AgentCheck, Running, RunningServer, Server, SetState, SetWeight
 from rosterd.model.running import CheckFailure
-from rosterd.proxy.runtime_api.replies import MAX_ASKED
-from rosterd.proxy.runtime_api.some_servers import SomeServers
+from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
 
 INFO = "Name: HAProxy\nVersion: 3.0\nPid: 7\ndescription: rosterd:x\nStopping: 0\n\n"
 HEADER = "# pxname,svname,qcur,scur,status,check_status,last_chk,agent_status,tracked,sid,addr,uweight,\n"
@@ -31,7 +30,7 @@ def row(status: str = "UP", check: str = "L4OK", **others: str) -> str:
 
 def read(answer: str, before: Running = BEFORE) -> RunningServer | None:
     """Return the first server of an answer, or None if the answer gives no result."""
-    some = SomeServers.of(before, [("nodes", "web-1")])
+    some = PartialQuery.of(before, [("nodes", "web-1")])
     assert some is not None
     assert some.question == "show info;show stat -1 4 1"
     running = some.running_by(answer)
@@ -93,7 +92,7 @@ def test_row_of_a_drained_server_that_is_down_gives_no_result() -> None:
 
 
 def test_requests_are_counted_and_removed_servers_are_left_out() -> None:
-    some = SomeServers.of(BEFORE, [("nodes", "web-1")])
+    some = PartialQuery.of(BEFORE, [("nodes", "web-1")])
     assert some is not None
     running = some.running_by(row())
     assert running is not None
@@ -106,18 +105,18 @@ def test_requests_are_counted_and_removed_servers_are_left_out() -> None:
 def test_all_servers_are_read_if_a_row_cannot_show_the_state() -> None:
     server = Server("web-3", 3, IPv4Address("10.0.0.3"), 80, 100, AdminState.READY)
     with_agent = replace(BEFORE, backends={"nodes": {"web-1": replace(ONE, agent=AgentCheck.ON)}})
-    assert SomeServers.of(with_agent, [("nodes", "web-1")]) is None
-    assert SomeServers.of(BEFORE, [], [AddServer("nodes", server, ("check", "agent-check"))]) is None
+    assert PartialQuery.of(with_agent, [("nodes", "web-1")]) is None
+    assert PartialQuery.of(BEFORE, [], [AddServer("nodes", server, ("check", "agent-check"))]) is None
     drained = SetState("nodes", "web-1", AdminState.DRAIN)
-    assert SomeServers.of(BEFORE, [], [drained]) is None, "a server that is down is not shown as drained"
-    assert SomeServers.of(BEFORE, []) is None
-    assert SomeServers.of(BEFORE, [("nodes", "unknown")]) is None
+    assert PartialQuery.of(BEFORE, [], [drained]) is None, "a server that is down is not shown as drained"
+    assert PartialQuery.of(BEFORE, []) is None
+    assert PartialQuery.of(BEFORE, [("nodes", "unknown")]) is None
     many = [AddServer("nodes", replace(server, name=f"x{n}", id=n), ()) for n in range(MAX_ASKED + 1)]
-    assert SomeServers.of(BEFORE, [], many) is None
-    added = SomeServers.of(BEFORE, [], [AddServer("nodes", replace(server, name="web-1", id=1), ())])
+    assert PartialQuery.of(BEFORE, [], many) is None
+    added = PartialQuery.of(BEFORE, [], [AddServer("nodes", replace(server, name="web-1", id=1), ())])
     assert added is not None
     assert added.running_by(row("no check", "")) == replace(BEFORE, sessions={("nodes", "web-1"): 3})
-    some = SomeServers.of(BEFORE, [("nodes", "web-2")], [many[7], SetWeight("nodes", "web-1", 0)])
+    some = PartialQuery.of(BEFORE, [("nodes", "web-2")], [many[7], SetWeight("nodes", "web-1", 0)])
     assert some is not None
     assert some.ids == {("nodes", "x7"): 7, ("nodes", "web-1"): 1, ("nodes", "web-2"): 2}
 

@@ -12,11 +12,10 @@ from structlog.testing import capture_logs
 
 from rosterd.model import AdminState, Backend, Change, Transition
 from rosterd.policy import Barred, Damped, Decision, Displaced, Full, Held
-from rosterd.reconcile.events.decision_events import log_check_intervals, log_decision, log_manual_states
-from rosterd.reconcile.events.journal import Journal
-from rosterd.reconcile.events.member_events import log_member_changes
+from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_manual_states
+from rosterd.reconcile.journal import Journal, log_member_changes
 from rosterd.settings import ServiceSettings, Settings
-from rosterd.telemetry.counters import Metrics
+from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
 
 NORMAL = Decision(

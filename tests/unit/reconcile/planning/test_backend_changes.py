@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.model import (
     AddBackend,
     AdminState,
@@ -24,9 +24,9 @@ from rosterd.model import (
     Server,
     SetWeight,
 )
-from rosterd.reconcile.planning.next_plan import Situation, next_plan
-from rosterd.reconcile.planning.running_text import RunningText, text_of
-from rosterd.reconcile.planning.runtime_step import Means
+from rosterd.reconcile.planning.diff import PlanningContext
+from rosterd.reconcile.planning.planner import PlannerInput, next_plan
+from rosterd.reconcile.planning.running_config import RunningConfig, text_of
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from tests.support.rendering import blueprint_of, compile_template, desired_of
 
@@ -58,13 +58,13 @@ OTHER = SHOP.model_copy(update={"balance": "random"})
 ADDED, HOST = AddBackend("shop", "roundrobin"), HostChange("shop", "shop", PATH, "add")
 
 
-def blueprint(*services: ServiceSettings, apply: str = "runtime") -> Blueprint:
+def blueprint(*services: ServiceSettings, apply: str = "runtime") -> ConfigRevision:
     """Return the blueprint of these services."""
     proxy = ProxySettings.model_validate({"apply_mode": apply})
     return blueprint_of(Settings(proxy=proxy, services=services), TEMPLATE)
 
 
-def desired(of: Blueprint) -> Desired:
+def desired(of: ConfigRevision) -> Desired:
     """Return the desired state with one server in each service."""
     return desired_of(of, tuple(Backend(service.name, (WEB,)) for service in of.settings.services))
 
@@ -79,15 +79,15 @@ def runs(state: Desired, version: str = "3.4.7", weight: int = 100) -> Running:
     return Running(version, 1, state.structure, backends, {("shop", "web"): 0})
 
 
-def situation(now: Blueprint, was: Blueprint, version: str = "3.4.7", **changes: object) -> Situation:
+def situation(now: ConfigRevision, was: ConfigRevision, version: str = "3.4.7", **changes: object) -> PlannerInput:
     """Return the situation of an HAProxy that was started with one text and should run another."""
     before = desired(was)
-    made = Situation(
+    made = PlannerInput(
         desired=desired(now),
         settings=now.settings,
         running=runs(before, version),
         text=text_of(before, 1),
-        seen=Means(),
+        seen=PlanningContext(),
         on_trial=True,
     )
     return replace(made, **changes)  # type: ignore[arg-type]
@@ -158,7 +158,7 @@ def test_backend_that_is_in_no_known_text_is_removed() -> None:
         ({"version": "3.2.1"}, ["service shop is new"]),
         ({"by_reload": True}, ["service shop is new"]),
         (
-            {"seen": Means(refused={ADDED: "already used"})},
+            {"seen": PlanningContext(refused={ADDED: "already used"})},
             ["service shop: HAProxy refused: already used"],
         ),
     ],
@@ -198,7 +198,7 @@ def test_changed_options_of_a_service_need_a_reload() -> None:
 
 def test_no_backend_is_added_or_removed_while_the_running_text_is_unknown() -> None:
     now = blueprint(FIRST)
-    assert next_plan(situation(now, now, text=RunningText(1))).plan == Nothing()
+    assert next_plan(situation(now, now, text=RunningConfig(1))).plan == Nothing()
 
 
 def test_reload_for_another_reason_brings_a_new_service_with_its_hosts() -> None:

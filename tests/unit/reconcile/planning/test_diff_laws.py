@@ -33,9 +33,8 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.reconcile.planning.diff import compare, is_settled
-from rosterd.reconcile.planning.runtime_step import Means
-from rosterd.reconcile.state import Transitions
+from rosterd.reconcile.health import Transitions
+from rosterd.reconcile.planning.diff import PlanningContext, compare, is_settled
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 DRAIN_S = 10.0
@@ -163,7 +162,7 @@ class Daemon:
         """Read the running state, make a plan and carry it out."""
         running, now = self.proxy.shows(with_sessions=bool(self.transitions.departed)), self.proxy.now
         self.transitions.note(self.goal, running, now)
-        means = Means(now, DRAIN_S, self.transitions.departed, self.transitions.unchecked, check_s=CHECK_S)
+        means = PlanningContext(now, DRAIN_S, self.transitions.departed, self.transitions.unchecked, check_s=CHECK_S)
         plan = compare(self.goal, running, means)
         actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
         self.watch(actions, running)
@@ -324,7 +323,7 @@ def arrive(proxy: Proxy, wanted: Mapping[str, Sequence[Server]]) -> None:
     assert plan == Nothing()
     assert as_it_is(proxy) == as_it_should_be(wanted)
     running = proxy.shows(with_sessions=False)
-    assert compare(daemon.goal, running, Means()) == compare(daemon.goal, running, None) == Nothing()
+    assert compare(daemon.goal, running, PlanningContext()) == compare(daemon.goal, running, None) == Nothing()
 
 
 @settings(max_examples=2 * settings().max_examples)
@@ -346,7 +345,7 @@ def test_plan_is_settled_exactly_when_all_wanted_servers_are_as_desired(
     proxy: Proxy, wanted: dict[str, list[Server]]
 ) -> None:
     """Other servers may still be on their way out then."""
-    plan = compare(desired(wanted), proxy.shows(with_sessions=True), Means(0.0, DRAIN_S))
+    plan = compare(desired(wanted), proxy.shows(with_sessions=True), PlanningContext(0.0, DRAIN_S))
     assert isinstance(plan, Nothing | Runtime)
     is_there = as_it_should_be(wanted).items() <= as_it_is(proxy).items()
     acts = isinstance(plan, Runtime) and bool(plan.actions)
@@ -381,8 +380,8 @@ def test_server_of_an_empty_backend_is_added_while_another_service_waits_for_a_r
     """The structure is as desired, so HAProxy has the backend although it does not list it."""
     goal = desired({"nodes": [server(0, 1, READY, 80)], "cache": [server(1, 1, READY, 80)]})
     running = Running("2.6.12", 1, "digest", {}, {})
-    refused = compare(goal, running, Means())
+    refused = compare(goal, running, PlanningContext())
     assert isinstance(refused, Runtime)
-    plan = compare(goal, running, Means(refused={refused.actions[0]: "no."}))
+    plan = compare(goal, running, PlanningContext(refused={refused.actions[0]: "no."}))
     assert isinstance(plan, Reload)
     assert [action.service for action in plan.actions] == ["cache"]

@@ -34,8 +34,16 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import CheckFailure
-from rosterd.reconcile.planning.diff import acts, compare, is_settled
-from rosterd.reconcile.planning.runtime_step import FIRST_CHECK, REPLACEMENT, Means, max_additions, state_in_haproxy
+from rosterd.reconcile.planning.diff import (
+    FIRST_CHECK,
+    REPLACEMENT,
+    PlanningContext,
+    acts,
+    compare,
+    is_settled,
+    max_additions,
+    state_in_haproxy,
+)
 
 DRAIN_S = 30.0
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
@@ -79,16 +87,16 @@ def waits(plan: Plan) -> list[tuple[str, str]]:
     return [(wait.name, wait.what) for wait in plan.waits]
 
 
-def departed(number: int, since: float) -> Means:
+def departed(number: int, since: float) -> PlanningContext:
     """Return the means at 100 s, with a server that has been on its way out since this time."""
-    return Means(100.0, DRAIN_S, {("nodes", f"web-{number}"): since})
+    return PlanningContext(100.0, DRAIN_S, {("nodes", f"web-{number}"): since})
 
 
 def test_plan_that_only_waits_does_not_act() -> None:
-    waiting = compare(desired(server(1)), running(shown(server(1), weight=0, checked=False)), Means())
+    waiting = compare(desired(server(1)), running(shown(server(1), weight=0, checked=False)), PlanningContext())
     assert waits(waiting) == [("web-1", FIRST_CHECK)]
     reload = compare(desired(server(1)), running(), None)
-    plans = None, Nothing(), waiting, compare(desired(server(1)), running(), Means()), reload
+    plans = None, Nothing(), waiting, compare(desired(server(1)), running(), PlanningContext()), reload
     assert [acts(plan) for plan in plans] == [False, False, False, True, True]
     assert [is_settled(plan) for plan in plans if plan] == [True, False, False, False]
 
@@ -98,31 +106,33 @@ def test_plan_that_only_waits_does_not_act() -> None:
 
 def test_new_server_waits_for_its_first_check() -> None:
     """The server is added with the options of its line. HAProxy sends it requests once its check has passed."""
-    plan = compare(desired(server(1)), running(), Means())
+    plan = compare(desired(server(1)), running(), PlanningContext())
     assert actions(plan) == [AddServer("nodes", server(1), ("check", "pool-max-conn", "-1", "pool-purge-delay", "5s"))]
     assert waits(plan) == [("web-1", FIRST_CHECK)]
     untried = running(shown(server(1), up=False, checked=False, stopping=True))
-    plan = compare(desired(server(1)), untried, Means())
+    plan = compare(desired(server(1)), untried, PlanningContext())
     assert (actions(plan), waits(plan), is_settled(plan)) == ([], [("web-1", FIRST_CHECK)], False)
 
 
 def test_weight_of_a_new_server_is_changed_before_its_first_check() -> None:
     untried = running(shown(server(1), up=False, checked=False, stopping=True))
-    plan = compare(desired(server(1, 7)), untried, Means())
+    plan = compare(desired(server(1, 7)), untried, PlanningContext())
     assert (actions(plan), waits(plan)) == ([SetWeight("nodes", "web-1", 7)], [("web-1", FIRST_CHECK)])
-    assert actions(compare(desired(server(1, 0)), untried, Means())) == [SetWeight("nodes", "web-1", 0)]
+    assert actions(compare(desired(server(1, 0)), untried, PlanningContext())) == [SetWeight("nodes", "web-1", 0)]
 
 
 def test_plan_does_not_wait_for_a_server_without_a_check() -> None:
     text = "backend nodes\n    server web-1 10.0.0.1:80 id 1\n"
-    plan = compare(Desired("digest", desired(server(1)).backends, text), running(), Means())
+    plan = compare(Desired("digest", desired(server(1)).backends, text), running(), PlanningContext())
     assert isinstance(plan, Runtime)
     assert ([type(each) for each in plan.actions], plan.waits) == ([AddServer], ())
 
 
 def test_check_is_enabled_after_an_interrupted_addition() -> None:
     """HAProxy or its socket failed before the check was enabled."""
-    plan = compare(desired(server(1)), running(shown(server(1), weight=0, checked=False, check_off=True)), Means())
+    plan = compare(
+        desired(server(1)), running(shown(server(1), weight=0, checked=False, check_off=True)), PlanningContext()
+    )
     assert actions(plan) == [EnableChecks("nodes", "web-1")]
     assert waits(plan) == [("web-1", FIRST_CHECK)]
 
@@ -131,7 +141,7 @@ def test_check_is_enabled_after_an_interrupted_addition() -> None:
 def test_interrupted_addition_has_no_weight_until_its_first_check(weight: int) -> None:
     """HAProxy has added the server with the weight of its line, and has received no further command."""
     fresh = shown(server(1, weight), state=MAINT, up=False, checked=False, check_off=True)
-    plan = compare(desired(server(1, weight)), running(fresh), Means())
+    plan = compare(desired(server(1, weight)), running(fresh), PlanningContext())
     assert actions(plan) == [
         SetWeight("nodes", "web-1", 0),
         SetState("nodes", "web-1", READY),
@@ -151,7 +161,7 @@ def test_interrupted_addition_has_no_weight_until_its_first_check(weight: int) -
 def test_server_whose_first_check_is_late_is_added_again(idle: RunningServer, first: list[Action]) -> None:
     """HAProxy checks a server soon after its addition."""
     key, found = ("nodes", "web-1"), running(idle)
-    early, late = (Means(100.0, unchecked={key: since}, check_s=0.5) for since in (99.6, 99.5))
+    early, late = (PlanningContext(100.0, unchecked={key: since}, check_s=0.5) for since in (99.6, 99.5))
     assert actions(compare(desired(server(1)), found, early)) == []
     plan = compare(desired(server(1)), found, late)
     assert actions(plan) == [*first, SetState("nodes", "web-1", MAINT), RemoveServer("nodes", "web-1")]
@@ -165,7 +175,7 @@ def test_server_whose_first_check_is_late_is_added_again(idle: RunningServer, fi
 @pytest.mark.parametrize("up", [True, False])
 def test_added_server_gets_its_weight_after_the_first_result_of_its_check(up: bool) -> None:  # noqa: FBT001  a table's column
     """This also holds for a failed check: from then on HAProxy itself keeps requests away from the server."""
-    plan = compare(desired(server(1)), running(shown(server(1), weight=0, up=up)), Means())
+    plan = compare(desired(server(1)), running(shown(server(1), weight=0, up=up)), PlanningContext())
     assert actions(plan) == [SetWeight("nodes", "web-1", 100)]
 
 
@@ -180,7 +190,7 @@ def test_added_server_gets_its_weight_after_the_first_result_of_its_check(up: bo
 )
 def test_new_server_that_is_out_of_service_stays_out(wanted: Server, added: list[Action], is_awaited: bool) -> None:  # noqa: FBT001  a table
     """A tag has taken it out, or an operator before HAProxy was restarted. Without a weight, no check is awaited."""
-    plan = compare(desired(wanted), running(), Means())
+    plan = compare(desired(wanted), running(), PlanningContext())
     assert actions(plan)[1:] == added
     assert waits(plan) == ([("web-1", FIRST_CHECK)] if is_awaited else [])
 
@@ -189,7 +199,7 @@ def test_options_of_an_addition_are_read_from_the_excerpt_or_else_from_the_whole
     """The excerpt has only the servers that differ from an earlier text."""
     wanted = desired(server(1), server(2))
     excerpt = "backend nodes\n    server web-1 10.0.0.1:80 id 1 check backup\n"
-    first, second = actions(compare(replace(wanted, excerpt=excerpt), running(), Means()))
+    first, second = actions(compare(replace(wanted, excerpt=excerpt), running(), PlanningContext()))
     assert isinstance(first, AddServer)
     assert isinstance(second, AddServer)
     assert (first.options[:2], second.options[:2]) == (("check", "backup"), ("check", "pool-max-conn"))
@@ -198,13 +208,13 @@ def test_options_of_an_addition_are_read_from_the_excerpt_or_else_from_the_whole
 def test_no_server_is_added_to_a_service_whose_servers_get_other_options() -> None:
     """The reason names the first of the new servers. Existing servers are changed all the same."""
     wanted = desired(server(1, 7), *(server(number) for number in range(2, 6)))
-    plan = compare(wanted, running(shown(server(1))), Means(closed=frozenset({"nodes"})))
+    plan = compare(wanted, running(shown(server(1))), PlanningContext(closed=frozenset({"nodes"})))
     assert isinstance(plan, Reload)
     assert [(reason.kind, reason.detail) for reason in plan.reasons] == [
         (ReasonKind.SERVER_ADDED, "nodes: web-2, web-3, web-4 with the other options that servers beside it get")
     ]
     assert plan.actions == (SetWeight("nodes", "web-1", 7),)
-    closed = Means(closed=frozenset({"nodes"}))
+    closed = PlanningContext(closed=frozenset({"nodes"}))
     assert compare(desired(server(1)), running(shown(server(1))), closed) == Nothing()
 
 
@@ -212,13 +222,13 @@ def test_reload_is_planned_where_it_is_faster_than_the_additions() -> None:
     """The limits were measured on an empty backend and on full ones."""
     assert (max_additions(0), max_additions(1_000), 60 < max_additions(10_000) < 80) == (700, 350, True)
     many = tuple(replace(server(1), name=f"web-{number}", id=number) for number in range(1, 702))
-    plan = compare(desired(*many), running(), Means())
+    plan = compare(desired(*many), running(), PlanningContext())
     assert isinstance(plan, Reload)
     assert [(reason.kind, reason.detail) for reason in plan.reasons] == [
         (ReasonKind.SERVER_ADDED, "nodes: 701 servers to add, a reload is faster")
     ]
     assert plan.actions == ()
-    assert len(actions(compare(desired(*many[:700]), running(), Means()))) == 700
+    assert len(actions(compare(desired(*many[:700]), running(), PlanningContext()))) == 700
 
 
 # --- changing ---------------------------------------------------------------------------------------------------
@@ -255,7 +265,7 @@ def test_reload_is_planned_where_it_is_faster_than_the_additions() -> None:
     ],
 )
 def test_changed_field_is_one_command(before: dict[str, object], wanted: Server, expected: list[Action]) -> None:
-    assert actions(compare(desired(wanted), running(shown(server(1), **before)), Means())) == expected
+    assert actions(compare(desired(wanted), running(shown(server(1), **before)), PlanningContext())) == expected
 
 
 @pytest.mark.parametrize(
@@ -268,21 +278,21 @@ def test_changed_field_is_one_command(before: dict[str, object], wanted: Server,
 )
 def test_forced_server_has_no_check(before: dict[str, object], expected: list[Action]) -> None:
     wanted = replace(desired(server(1)), forced=frozenset({("nodes", "web-1")}))
-    assert actions(compare(wanted, running(shown(server(1), **before)), Means())) == expected
+    assert actions(compare(wanted, running(shown(server(1), **before)), PlanningContext())) == expected
     served = shown(server(1), up=True, check_off=True)
-    assert compare(wanted, running(served), Means()) == Nothing()
+    assert compare(wanted, running(served), PlanningContext()) == Nothing()
 
 
 def test_server_whose_check_was_disabled_keeps_its_weight() -> None:
     """HAProxy has no check result for it then, as for a server that was just added, which is in maintenance."""
     found, wanted = running(shown(server(1), checked=False, check_off=True)), desired(server(1))
-    assert compare(replace(wanted, forced=frozenset({("nodes", "web-1")})), found, Means()) == Nothing()
-    assert actions(compare(wanted, found, Means())) == [EnableChecks("nodes", "web-1")]
+    assert compare(replace(wanted, forced=frozenset({("nodes", "web-1")})), found, PlanningContext()) == Nothing()
+    assert actions(compare(wanted, found, PlanningContext())) == [EnableChecks("nodes", "web-1")]
 
 
 def test_another_id_needs_a_reload() -> None:
     """HAProxy has no command that changes the id of a server."""
-    plan = compare(desired(server(1)), running(shown(server(1), id=5)), Means())
+    plan = compare(desired(server(1)), running(shown(server(1), id=5)), PlanningContext())
     assert isinstance(plan, Reload)
     assert plan.reasons[0].detail == "nodes/web-1: id 5 to 1"
 
@@ -330,7 +340,7 @@ def test_server_that_was_drained_manually_is_removed(weight: int) -> None:
 
 
 def test_returning_server_gets_its_weight_at_once() -> None:
-    assert actions(compare(desired(server(1)), running(shown(server(1), weight=0)), Means())) == [
+    assert actions(compare(desired(server(1)), running(shown(server(1), weight=0)), PlanningContext())) == [
         SetWeight("nodes", "web-1", 100)
     ]
 
@@ -352,7 +362,7 @@ def test_server_is_removed_although_its_replacement_fails_its_check() -> None:
     plan = compare(desired(server(2)), running(shown(server(1)), down), departed(1, 0.0))
     assert SetWeight("nodes", "web-1", 0) in actions(plan)
     for state in (DRAIN, MAINT):
-        plan = compare(desired(server(1, 0, state), server(2)), running(shown(server(1)), down), Means())
+        plan = compare(desired(server(1, 0, state), server(2)), running(shown(server(1)), down), PlanningContext())
         assert SetWeight("nodes", "web-1", 0) in actions(plan)
 
 
@@ -411,7 +421,7 @@ def test_server_is_not_added_to_a_service_that_haproxy_may_not_have_yet() -> Non
     """HAProxy shows no backend without servers, so a new service looks like an empty one."""
     text = "".join(f"backend {name}\n    server web-1 10.0.0.1:80 id 1 check\n" for name in ("new", "nodes"))
     wanted = Desired("new", (Backend("new", (server(1),)), Backend("nodes", (server(1, 7),))), text)
-    plan = compare(wanted, running(shown(server(1))), Means())
+    plan = compare(wanted, running(shown(server(1))), PlanningContext())
     assert isinstance(plan, Reload)
     assert plan.actions == (SetWeight("nodes", "web-1", 7),)
 
@@ -428,16 +438,16 @@ def test_servers_are_changed_at_run_time_before_a_reload_for_another_structure()
 def test_configuration_of_another_program_gets_no_runtime_actions() -> None:
     """Its backend has the name of a service by chance."""
     foreign = replace(running(shown(server(1))), structure="")
-    assert compare(desired(server(2)), foreign, Means()) == Reload(
-        compare(desired(server(1)), foreign, Means()).reasons  # type: ignore[union-attr]
+    assert compare(desired(server(2)), foreign, PlanningContext()) == Reload(
+        compare(desired(server(1)), foreign, PlanningContext()).reasons  # type: ignore[union-attr]
     )
 
 
 def test_refused_command_is_a_reason_to_reload() -> None:
     """The reason quotes HAProxy. The same worker does not get the command again."""
-    plan = compare(desired(server(1)), running(), Means())
+    plan = compare(desired(server(1)), running(), PlanningContext())
     (action,) = actions(plan)
-    plan = compare(desired(server(1)), running(), Means(refused={action: "no."}))
+    plan = compare(desired(server(1)), running(), PlanningContext(refused={action: "no."}))
     assert isinstance(plan, Reload)
     assert (plan.reasons[0].kind, plan.actions, plan.waits) == (ReasonKind.COMMAND_REJECTED, (), ())
     assert plan.reasons[0].detail == "nodes/web-1: HAProxy refused: no."
@@ -468,22 +478,26 @@ class TestAgent:
     def test_what_the_agent_sets_is_no_difference(self, by_agent: AdminState) -> None:
         """This holds with runtime actions, and where only reloads are used."""
         found = running(self.agent_on(server(1), out_by_agent=by_agent))
-        assert compare(desired(server(1)), found, Means()) == compare(desired(server(1)), found, None) == Nothing()
+        assert (
+            compare(desired(server(1)), found, PlanningContext())
+            == compare(desired(server(1)), found, None)
+            == Nothing()
+        )
 
     def test_agent_check_is_disabled_before_the_server_drains(self) -> None:
         """The agent would set the weight again."""
-        plan = compare(desired(server(1, weight=0)), running(self.agent_on(server(1))), Means())
+        plan = compare(desired(server(1, weight=0)), running(self.agent_on(server(1))), PlanningContext())
         assert actions(plan) == [DisableAgent("nodes", "web-1"), SetWeight("nodes", "web-1", 0)]
 
     def test_agent_check_stays_enabled_when_the_maintenance_of_the_server_ends(self) -> None:
         """The server takes traffic from then on, as its agent decides."""
         found = running(self.agent_on(server(1), state=MAINT))
-        assert actions(compare(desired(server(1)), found, Means())) == [SetState("nodes", "web-1", READY)]
+        assert actions(compare(desired(server(1)), found, PlanningContext())) == [SetState("nodes", "web-1", READY)]
 
     def test_agent_check_of_a_server_with_weight_0_stays_enabled(self) -> None:
         """The line of the server has weight 0, and the agent sets a percentage of that."""
         found = running(self.agent_on(server(1), weight=0, initial_weight=0))
-        assert compare(desired(server(1, weight=0)), found, Means()) == Nothing()
+        assert compare(desired(server(1, weight=0)), found, PlanningContext()) == Nothing()
 
     def test_state_that_the_agent_has_set_is_cleared_when_its_check_is_disabled(self) -> None:
         """The state would look like a manual one otherwise."""
@@ -493,14 +507,14 @@ class TestAgent:
             SetWeight("nodes", "web-1", 0),
             SetState("nodes", "web-1", READY),
         ]
-        leaving = compare(desired(), found, Means())
+        leaving = compare(desired(), found, PlanningContext())
         assert actions(leaving) == expected
         assert waits(leaving) == [("web-1", "running requests")]
-        assert actions(compare(desired(server(1, weight=0)), found, Means())) == expected
+        assert actions(compare(desired(server(1, weight=0)), found, PlanningContext())) == expected
 
     def test_agent_check_is_disabled_before_maintenance(self) -> None:
         """HAProxy also asks the agents of servers in maintenance."""
-        plan = compare(desired(server(1, weight=0, state=MAINT)), running(self.agent_on(server(1))), Means())
+        plan = compare(desired(server(1, weight=0, state=MAINT)), running(self.agent_on(server(1))), PlanningContext())
         assert actions(plan) == [
             DisableAgent("nodes", "web-1"),
             SetWeight("nodes", "web-1", 0),
@@ -511,23 +525,25 @@ class TestAgent:
         """A new server gets both after its first check."""
         out = self.agent_on(server(1), agent=AgentCheck.OFF, weight=0)
         back = [SetWeight("nodes", "web-1", 100), EnableAgent("nodes", "web-1")]
-        assert actions(compare(desired(server(1)), running(out), Means())) == back
+        assert actions(compare(desired(server(1)), running(out), PlanningContext())) == back
         new = replace(out, checked=False)
-        assert actions(compare(desired(server(1)), running(new), Means())) == []
+        assert actions(compare(desired(server(1)), running(new), PlanningContext())) == []
 
     def test_agent_check_is_enabled_once_the_health_check_passes(self) -> None:
         """The commands for the agent make HAProxy send requests to the server, which may be new."""
         out = self.agent_on(
             server(1), agent=AgentCheck.OFF, weight=0, up=False, check_failure=CheckFailure.CONNECT_TIMEOUT
         )
-        assert compare(desired(server(1)), running(out), Means()) == Nothing()
+        assert compare(desired(server(1)), running(out), PlanningContext()) == Nothing()
         passes = replace(out, up=True, check_failure=CheckFailure.NONE)
-        assert EnableAgent("nodes", "web-1") in actions(compare(desired(server(1)), running(passes), Means()))
+        assert EnableAgent("nodes", "web-1") in actions(compare(desired(server(1)), running(passes), PlanningContext()))
 
     def test_agent_check_that_was_disabled_manually_stays_disabled(self) -> None:
         """Weight and state are then set as for any other server."""
         found = self.agent_on(server(1), agent=AgentCheck.OFF, weight=30)
-        assert actions(compare(desired(server(1)), running(found), Means())) == [SetWeight("nodes", "web-1", 100)]
+        assert actions(compare(desired(server(1)), running(found), PlanningContext())) == [
+            SetWeight("nodes", "web-1", 100)
+        ]
 
     @pytest.mark.parametrize(
         ("agent", "weight", "commands"),
@@ -538,7 +554,7 @@ class TestAgent:
     ) -> None:
         """An agent sets a percentage of this weight, which no command changes. It stays disabled until the reload."""
         found = self.agent_on(server(1), agent=agent, weight=weight)
-        plan = compare(desired(server(1, weight=60)), running(found), Means())
+        plan = compare(desired(server(1, weight=60)), running(found), PlanningContext())
         assert isinstance(plan, Reload)
         assert [reason.detail for reason in plan.reasons] == [
             "nodes/web-1: weight 100 to 60, on a line with agent-check"

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.model import (
     AddServer,
     AdminState,
@@ -30,9 +30,9 @@ from rosterd.model import (
     Server,
     SetWeight,
 )
-from rosterd.reconcile.planning.next_plan import Situation, differences_left, is_trial_by_reload, next_plan
-from rosterd.reconcile.planning.running_text import RunningText, template_servers_of, text_of, text_on_disk
-from rosterd.reconcile.planning.runtime_step import REPLACEMENT, Means, state_in_haproxy
+from rosterd.reconcile.planning.diff import REPLACEMENT, PlanningContext, state_in_haproxy
+from rosterd.reconcile.planning.planner import PlannerInput, differences_left, is_trial_by_reload, next_plan
+from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.settings import ProxySettings, ReloadSettings, ServiceSettings, Settings
 from tests.support.rendering import blueprint_of, compile_template, desired_of
 
@@ -62,7 +62,7 @@ SORRY_ALONE = template_of(
 TEMPLATES = (PLAIN, ONE_WRITER, MAXCONN, ACL, USE_SERVER, SORRY, SORRY_ALONE)
 
 
-def blueprint(source: str, *, apply: str = "runtime", on_text: str = "reload") -> Blueprint:
+def blueprint(source: str, *, apply: str = "runtime", on_text: str = "reload") -> ConfigRevision:
     """Return the blueprint of a template."""
     proxy, patience = (
         ProxySettings.model_validate({"apply_mode": apply}),
@@ -76,7 +76,7 @@ def server(number: int, weight: int = 100) -> Server:
     return Server(f"web-{number}", number, IPv4Address(f"10.0.0.{number}"), 80, weight, AdminState.READY)
 
 
-def desired(of: Blueprint, *servers: Server) -> Desired:
+def desired(of: ConfigRevision, *servers: Server) -> Desired:
     """Return the desired state with these servers."""
     return desired_of(of, (Backend("nodes", servers),))
 
@@ -99,9 +99,11 @@ def runs(made_from: Desired, *, without: Iterable[str] = ()) -> Running:
     return Running("2.6.12", 1, made_from.structure, {"nodes": servers}, {})
 
 
-def situation(of: Blueprint, now: Desired, was: Desired, **changes: object) -> Situation:
+def situation(of: ConfigRevision, now: Desired, was: Desired, **changes: object) -> PlannerInput:
     """Return the situation of an HAProxy that was started with one text and should run another."""
-    made = Situation(desired=now, settings=of.settings, running=runs(was), text=text_of(was, 1), seen=Means())
+    made = PlannerInput(
+        desired=now, settings=of.settings, running=runs(was), text=text_of(was, 1), seen=PlanningContext()
+    )
     return replace(made, **changes)  # type: ignore[arg-type]
 
 
@@ -219,7 +221,7 @@ def test_servers_of_other_sections_are_no_difference_after_a_restart_of_the_daem
 def test_changed_text_is_found_by_its_digest_while_the_running_text_is_unknown() -> None:
     """HAProxy shows the digest in the description of its process."""
     of = blueprint(ACL)
-    planned = next_plan(situation(of, desired(of, server(1)), desired(of, server(2)), text=RunningText(1)))
+    planned = next_plan(situation(of, desired(of, server(1)), desired(of, server(2)), text=RunningConfig(1)))
     assert "the text that HAProxy runs is not known" in details(planned.plan)
 
 
@@ -228,7 +230,7 @@ def test_unknown_options_of_a_server_need_a_reload_only_where_options_differ() -
     for source, is_nothing in ((PLAIN, True), (ONE_WRITER, False)):
         of = blueprint(source)
         both = desired(of, server(1), server(2))
-        known = RunningText(1, both.contents, both.text, {("nodes", "web-1"): ("check",)})
+        known = RunningConfig(1, both.contents, both.text, {("nodes", "web-1"): ("check",)})
         plan = next_plan(situation(of, both, both, text=known)).plan
         assert isinstance(plan, Nothing) is is_nothing
 
@@ -332,7 +334,7 @@ def test_desired_state_without_a_parsed_text_is_compared_by_its_digest_and_serve
     of = blueprint(SORRY)
     was = desired(of, server(1))
     bare = replace(was, contents=None)
-    assert text_of(bare, 1) == RunningText(1, None, was.text, {})
+    assert text_of(bare, 1) == RunningConfig(1, None, was.text, {})
     assert text_of(was, 1).after([AddServer("nodes", server(1), ())], bare).options == {}
     running = replace(runs(desired(blueprint(PLAIN), server(1))), structure="other")
     assert template_servers_of(bare, running) == {"nodes": {}}
@@ -437,7 +439,7 @@ def test_changed_line_that_is_no_server_is_always_a_reason_to_reload(
 def test_equal_situations_have_equal_plans() -> None:
     for source in TEMPLATES:
         of = blueprint(source)
-        here: Mapping[str, Situation] = {
+        here: Mapping[str, PlannerInput] = {
             each: situation(of, desired(of, server(1), server(2)), desired(of, server(2))) for each in ("one", "two")
         }
         assert next_plan(here["one"]) == next_plan(here["two"])
@@ -511,8 +513,8 @@ class TestHostNames:
         [
             ({"proxy": {"apply_mode": "reload"}}, "host names: 2 changed"),
             ({"by_reload": True}, "host names: 2 changed"),
-            ({"text": RunningText(1)}, "host names: 1 changed"),
-            ({"seen": Means(refused={ADDED: "no such map"})}, "host b: HAProxy refused: no such map"),
+            ({"text": RunningConfig(1)}, "host names: 1 changed"),
+            ({"seen": PlanningContext(refused={ADDED: "no such map"})}, "host b: HAProxy refused: no such map"),
         ],
     )
     def test_host_name_that_cannot_be_changed_at_run_time_needs_a_reload(

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.policy import View
+from rosterd.policy import PolicyInput
 from rosterd.settings import Settings
 from tests.support.members import record, table_of
 from tests.support.rendering import blueprint_of, compile_template, outcome_of
@@ -18,7 +18,7 @@ description rosterd:{{ structure }}
 {% for server in service.servers %}server {{ server.name }} {{ server.address }}:{{ server.port }}
 {% endfor %}{% endfor %}
 """
-VIEW = View(served={}, answering={}, health_score=0)
+VIEW = PolicyInput(served={}, answering={}, health_score=0)
 BLUEPRINT = blueprint_of(Settings(), compile_template(TEMPLATE, "t.j2"))
 
 
@@ -40,14 +40,18 @@ def test_outcome_is_up_to_date_for_equal_inputs() -> None:
     """The values need not be the same objects."""
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     assert outcome.is_up_to_date(
-        table_of(record("web-1")), replace(BLUEPRINT), View(served={}, answering={}, health_score=0), 1_000_000
+        table_of(record("web-1")), replace(BLUEPRINT), PolicyInput(served={}, answering={}, health_score=0), 1_000_000
     )
 
 
 @pytest.mark.parametrize(
-    "view", [View(served={}, answering={}, health_score=3), View(served={"nodes": {}}, answering={}, health_score=0)]
+    "view",
+    [
+        PolicyInput(served={}, answering={}, health_score=3),
+        PolicyInput(served={"nodes": {}}, answering={}, health_score=0),
+    ],
 )
-def test_outcome_is_outdated_when_the_agents_health_or_the_served_lines_change(view: View) -> None:
+def test_outcome_is_outdated_when_the_agents_health_or_the_served_lines_change(view: PolicyInput) -> None:
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     assert not outcome.is_up_to_date(outcome.table, BLUEPRINT, view, 0)
 
@@ -56,7 +60,7 @@ def test_outcome_stays_up_to_date_when_a_server_fails_its_check() -> None:
     """HAProxy itself sends no requests to a server that is down."""
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     assert outcome.is_up_to_date(
-        outcome.table, BLUEPRINT, View(served={}, answering={("nodes", "web-1"): False}, health_score=0), 0
+        outcome.table, BLUEPRINT, PolicyInput(served={}, answering={("nodes", "web-1"): False}, health_score=0), 0
     )
 
 
@@ -68,9 +72,12 @@ def test_health_counts_only_where_it_can_change_the_decision(status: str, matter
     nodes = (record("web-1"), record("web-2", "10.0.0.2"))
     served = outcome_of(table_of(*nodes), BLUEPRINT, VIEW, 0).decision.lines
     table = table_of(record("web-1", status=status), nodes[1])
-    outcome = outcome_of(table, BLUEPRINT, View(served=served, answering={}, health_score=0), 0)
+    outcome = outcome_of(table, BLUEPRINT, PolicyInput(served=served, answering={}, health_score=0), 0)
     assert [hold.name for hold in outcome.decision.held] == (["web-1"] if matters else [])
-    now = {name: View(served=served, answering={("nodes", name): True}, health_score=0) for name in ("web-1", "web-2")}
+    now = {
+        name: PolicyInput(served=served, answering={("nodes", name): True}, health_score=0)
+        for name in ("web-1", "web-2")
+    }
     assert [name for name, view in now.items() if not outcome.is_up_to_date(table, BLUEPRINT, view, 0)] == matters
 
 
@@ -79,7 +86,7 @@ def test_health_of_all_decides_while_the_last_drained_server_keeps_its_traffic()
     nodes = (record("web-1"), record("web-2", "10.0.0.2"))
     served = outcome_of(table_of(*nodes), BLUEPRINT, VIEW, 0).decision.lines
     table = table_of(record("web-1", state="drain"), nodes[1])
-    view = View(served=served, answering={("nodes", "web-2"): False}, health_score=0)
+    view = PolicyInput(served=served, answering={("nodes", "web-2"): False}, health_score=0)
     outcome = outcome_of(table, BLUEPRINT, view, 0)
     assert [(hold.name, hold.why) for hold in outcome.decision.held] == [("web-1", "drained")]
     assert outcome.is_up_to_date(table, BLUEPRINT, view, 0)
@@ -88,7 +95,7 @@ def test_health_of_all_decides_while_the_last_drained_server_keeps_its_traffic()
 
 def test_health_of_all_servers_decides_while_one_is_damped() -> None:
     """A damped server waits only as long as others answer."""
-    view = View(served={}, answering={("nodes", "web-1"): True}, health_score=0, damped_until={"web-2": 50.0})
+    view = PolicyInput(served={}, answering={("nodes", "web-1"): True}, health_score=0, damped_until={"web-2": 50.0})
     outcome = outcome_of(table_of(record("web-1"), record("web-2", "10.0.0.2")), BLUEPRINT, view, 0)
     assert not outcome.is_up_to_date(outcome.table, BLUEPRINT, replace(view, answering={}), 0)
 
@@ -97,7 +104,7 @@ def test_outcome_stays_up_to_date_when_its_own_servers_are_served() -> None:
     """The next decision starts from these servers and has the same result."""
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     assert outcome.is_up_to_date(
-        outcome.table, BLUEPRINT, View(served=outcome.decision.lines, answering={}, health_score=0), 0
+        outcome.table, BLUEPRINT, PolicyInput(served=outcome.decision.lines, answering={}, health_score=0), 0
     )
 
 
@@ -107,10 +114,10 @@ def test_outcome_is_outdated_by_its_own_servers_while_one_of_them_is_held() -> N
     served = outcome_of(table_of(*nodes), BLUEPRINT, VIEW, 0).decision.lines
     table = table_of(record("web-1", status="failed"), record("web-2", "10.0.0.2", status="left"), nodes[2])
     answering = {("nodes", "web-3"): True}
-    outcome = outcome_of(table, BLUEPRINT, View(served=served, answering=answering, health_score=0), 0)
+    outcome = outcome_of(table, BLUEPRINT, PolicyInput(served=served, answering=answering, health_score=0), 0)
     assert [held.name for held in outcome.decision.held] == ["web-1"]
     assert not outcome.is_up_to_date(
-        table, BLUEPRINT, View(served=outcome.decision.lines, answering=answering, health_score=0), 0
+        table, BLUEPRINT, PolicyInput(served=outcome.decision.lines, answering=answering, health_score=0), 0
     )
 
 
@@ -118,7 +125,7 @@ def test_text_is_rendered_again_only_for_other_servers() -> None:
     """The agent's health score changes no server, another member does."""
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     assert (
-        outcome_of(outcome.table, BLUEPRINT, View(served={}, answering={}, health_score=3), 1, outcome).text
+        outcome_of(outcome.table, BLUEPRINT, PolicyInput(served={}, answering={}, health_score=3), 1, outcome).text
         is outcome.text
     )
     other = outcome_of(table_of(record("web-2")), BLUEPRINT, VIEW, 1, outcome)
@@ -133,7 +140,7 @@ def test_outcome_is_outdated_when_a_tag_of_a_member_changes() -> None:
 def test_outcome_is_outdated_at_its_review_time() -> None:
     """A held server may be removed from then on."""
     served = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0).decision.lines
-    view = View(served=served, answering={}, health_score=0)
+    view = PolicyInput(served=served, answering={}, health_score=0)
     outcome = outcome_of(table_of(record("web-1", status="failed")), BLUEPRINT, view, 0)
     review_at = outcome.decision.review_at
     assert review_at is not None

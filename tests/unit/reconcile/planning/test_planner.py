@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.config.blueprint import Blueprint
+from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.model import (
     AddServer,
@@ -24,18 +24,18 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.policy import View
-from rosterd.reconcile.planning.next_plan import Planned
+from rosterd.policy import PolicyInput
+from rosterd.reconcile.health import Transitions
+from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.planning.planner import Planner, WorkerState
-from rosterd.reconcile.planning.runtime_step import state_in_haproxy
-from rosterd.reconcile.state import Membership, Transitions
+from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
+from rosterd.reconcile.state import Membership
 from rosterd.settings import ProxySettings, Settings
 from tests.support.deciding import web
 from tests.support.members import table_of
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
 
-VIEW = View(served={}, answering={}, health_score=0)
+VIEW = PolicyInput(served={}, answering={}, health_score=0)
 SETTINGS = Settings(proxy=ProxySettings(drain_timeout_s=30.0, health_check_spread_s=0.5))
 USUAL = blueprint_of(SETTINGS, compile_template(WHOLE_TEMPLATE, "t.j2"))
 EDITED = blueprint_of(SETTINGS, compile_template(WHOLE_TEMPLATE.replace("global\n", "global\n    maxconn 9\n"), "t.j2"))
@@ -46,7 +46,7 @@ WITHOUT_IDS = blueprint_of(SETTINGS, compile_template(WHOLE_TEMPLATE.replace(" i
 WITH_STAND_IN = blueprint_of(SETTINGS, compile_template(f"{WHOLE_TEMPLATE}    server sorry 10.9.9.9:80\n", "t.j2"))
 
 
-def outcome(*numbers: int, blueprint: Blueprint = USUAL) -> Outcome:
+def outcome(*numbers: int, blueprint: ConfigRevision = USUAL) -> Outcome:
     """Return the outcome with these web nodes."""
     return outcome_of(table_of(*(web(number) for number in numbers)), blueprint, VIEW, 0)
 
@@ -66,7 +66,7 @@ def runs(made_from: Outcome, pid: int = 1, **changes: object) -> Running:
 class Turns:
     """The turns of a daemon, with HAProxy started from a known text."""
 
-    def __init__(self, candidate: Blueprint = USUAL, good: Blueprint | None = None) -> None:
+    def __init__(self, candidate: ConfigRevision = USUAL, good: ConfigRevision | None = None) -> None:
         self.rollout, self.membership = Rollout(candidate, good), Membership()
         self.transitions = Transitions()
         self.inputs = Planner(rollout=self.rollout, membership=self.membership, transitions=self.transitions)
@@ -111,7 +111,7 @@ def test_first_worker_runs_the_last_good_text_and_a_new_one_that_of_the_file() -
 
 @pytest.mark.parametrize("rollout", [(WITH_STAND_IN, USUAL), (USUAL, WITH_STAND_IN)], ids=["candidate", "last good"])
 def test_own_server_of_a_template_is_known_from_the_candidate_and_the_last_good_blueprint(
-    rollout: tuple[Blueprint, Blueprint],
+    rollout: tuple[ConfigRevision, ConfigRevision],
 ) -> None:
     """HAProxy may run the text of one of them while the other one is desired."""
     turns, ran, wanted = Turns(*rollout), outcome(1, blueprint=WITH_STAND_IN), outcome(1)

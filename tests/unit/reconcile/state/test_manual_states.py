@@ -11,9 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Desired, Running, RunningServer, Server
-from rosterd.policy import View, decide, inherited_lines
-from rosterd.reconcile.planning.runtime_step import state_in_haproxy
-from rosterd.reconcile.state import HAProxyState, Membership, Transitions
+from rosterd.policy import PolicyInput, decide, inherited_lines
+from rosterd.reconcile.health import Transitions
+from rosterd.reconcile.planning.diff import state_in_haproxy
+from rosterd.reconcile.state import HAProxyState, Membership
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import record, table_of
 
@@ -44,7 +45,7 @@ def seen(*workers: Running) -> HAProxyState:
 
 def decided(manual: Mapping[tuple[str, str], AdminState], **tags: str) -> Server:
     """Return the server line of an alive member with these tags and these manual states."""
-    view = View(served={}, answering={}, health_score=0, by_hand=manual)
+    view = PolicyInput(served={}, answering={}, health_score=0, by_hand=manual)
     return decide(table_of(record("web-1", **tags)), [NODES], view, PolicySettings(), 0.0).lines["nodes"]["web-1"]
 
 
@@ -86,7 +87,7 @@ class TestEffect:
         served = inherited_lines(running, [NODES], {})
         members = Membership()
         members.inherit(["web-1"], 0.0)
-        view = View(served=served, answering={}, health_score=0, by_hand=observed.manual.all)
+        view = PolicyInput(served=served, answering={}, health_score=0, by_hand=observed.manual.all)
         server = decide(members.table, [NODES], view, PolicySettings(), 1.0).lines["nodes"]["web-1"]
         assert (server.state, server.weight) == (state, 9)
 

@@ -21,15 +21,8 @@ from rosterd.model import (
     Status,
     Transition,
 )
-from rosterd.reconcile.state import (
-    MAX_ADDITIONS_ANEW,
-    AgentState,
-    HAProxyState,
-    ManualStates,
-    Membership,
-    Reachability,
-    Transitions,
-)
+from rosterd.reconcile.health import MAX_ADDITIONS_ANEW, Transitions
+from rosterd.reconcile.state import AgentState, HAProxyState, ManualStates, Membership, Reachability
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record
 
@@ -242,7 +235,7 @@ class TestHAProxyState:
 
     def test_servers_noted_first_are_forgotten_above_the_maximum(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Those that answer now are kept."""
-        monkeypatch.setattr("rosterd.reconcile.state.haproxy.MAX_ANSWERED", 2)
+        monkeypatch.setattr("rosterd.reconcile.state.MAX_ANSWERED", 2)
         haproxy = HAProxyState(0)
         for name in ("web-1", "web-2", "web-3"):
             haproxy.see(running_with(1, **{name: (100, AdminState.READY)}), 0.0)

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import AdminState, Server
-from rosterd.reconcile.watches.lone_servers import passes
+from rosterd.reconcile.weighting import passes
 from rosterd.settings import ProxySettings, ServiceSettings
-from rosterd.settings.effective import effective_service
+from rosterd.settings.schema import effective_service
 from tests.support.authority import authority
 
 TCP = {"mode": "tcp", "bind": "127.0.0.1:1"}

@@ -1,0 +1,149 @@
+"""Conditional and sliced responses, and the check of the `Host` header."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import ip_address
+from typing import Any
+
+from aiohttp import ETag, web
+
+from rosterd.admin.http.connection import RateLimiter, visitor_of
+from rosterd.api.schema import without_volatile
+from rosterd.escaping import escaped
+
+# The check of the `Host` header: a page of another site must not read the interface through a browser.
+#
+# A browser sends the host name of the address bar. An attacker's page can make its own name resolve to 127.0.0.1 (DNS
+# rebinding) and then read the answers as if they came from its own site. The `Host` header of such a request has the
+# attacker's name, so the check refuses it.
+
+LOCALHOST = "localhost"
+MAX_SHOWN = 100
+"""Maximum number of characters of a refused name that the answer repeats."""
+
+_AUTHORITY = re.compile(r"(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<name>[^\[\]:@/\s]+))(?::[0-9]{0,5})?")
+
+_END_OF_AUTHORITY = re.compile(r"[/?#]")
+
+
+def is_allowed(host: str, names: Collection[str]) -> bool:
+    """Return True if `host` (port optional) is an address, `localhost`, or one of the lower-case `names`."""
+    match = _AUTHORITY.fullmatch(host)
+    if match is None:
+        return False
+    if (name := match["name"]) is None:
+        return _is_address(match["v6"])
+    name = name.lower().removesuffix(".")
+    return name == LOCALHOST or name in names or _is_address(name)
+
+
+def authority_of(target: str) -> str | None:
+    """Return the host (with its port) of a request target `http://HOST/PATH`; None if the target is a path."""
+    scheme, separator, rest = target.partition("://")
+    if not separator or "/" in scheme:
+        return None
+    return _END_OF_AUTHORITY.split(rest, maxsplit=1)[0]
+
+
+def refusal(host: str) -> str:
+    """Return the text of the response 421."""
+    shown = escaped(host[:MAX_SHOWN])
+    return f"Host '{shown}' is no address, not localhost, and not listed in the setting admin.hosts: list it there\n"
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
+# Sends large answers in slices, one slice per turn.
+#
+# An answer of a megabyte that is written at once stays in memory once for each visitor that does not read it, and
+# copying
+# it blocks the event loop. With slices, the next slice is written when the visitor has read the previous one.
+
+SLICE_BYTES = 262_144
+
+
+class Sender:
+    """Sends answers at a pace."""
+
+    def __init__(self, pace: RateLimiter) -> None:
+        """Take turns at `pace`, which all answers share."""
+        self._pace = pace
+
+    async def answer(
+        self, request: web.Request, body: bytes, headers: Mapping[str, str], tag: ETag | None = None
+    ) -> web.StreamResponse:
+        """Answer with a complete body."""
+        if len(body) <= SLICE_BYTES or request.method == "HEAD":
+            whole = web.Response(body=body, headers=headers)
+            whole.etag = tag
+            return whole
+        response = web.StreamResponse(headers=headers)
+        response.etag = tag
+        response.content_length = len(body)
+        rest = memoryview(body)
+        with suppress(ConnectionError):  # the visitor may leave meanwhile
+            await response.prepare(request)
+            while rest:
+                await self.send(request, response, rest[:SLICE_BYTES])
+                rest = rest[SLICE_BYTES:]
+            await response.write_eof()
+        return response
+
+    async def send(self, request: web.Request, response: web.StreamResponse, part: bytes | memoryview) -> None:
+        """Send one part of a prepared answer, after the visitor has read the parts before it."""
+        await self._pace.turn()
+        visitor_of(request).note_sent(len(part))
+        await response.write(part)
+
+
+# JSON with an ETag: a client that polls gets 304 and no body while nothing has changed.
+#
+# The tag covers all fields but those that `api/schema` marks as volatile. It is therefore a weak validator
+# (`W/"..."`, RFC 9110). A client that needs the figures sends no `If-None-Match`.
+
+JSON_HEADERS = {"Content-Type": "application/json; charset=utf-8"}
+REVALIDATE = {"Cache-Control": "no-cache"}
+
+
+@dataclass(frozen=True, slots=True)
+class Tagged:
+    """The body of an answer with its ETag."""
+
+    body: bytes
+    tag: ETag
+
+    def unchanged(self, request: web.Request) -> web.Response | None:
+        """Return a 304 response if the client already has this answer, else None."""
+        return unchanged(request, self.tag)
+
+
+def unchanged(request: web.Request, tag: ETag) -> web.Response | None:
+    """Return a 304 response if the client already has the answer with this tag, else None."""
+    known = request.if_none_match or ()
+    if not any(each.value in (tag.value, "*") for each in known):
+        return None
+    response = web.Response(status=304, headers=REVALIDATE)
+    response.etag = tag
+    return response
+
+
+def tag_of(*parts: object) -> ETag:
+    """Return the ETag of an answer; it changes whenever one of the parts changes that the answer is made from."""
+    return ETag(hashlib.sha256(repr(parts).encode()).hexdigest()[:16], is_weak=True)
+
+
+def tagged(answer: Mapping[str, Any], shape: type) -> Tagged:
+    """Return an answer of this shape as JSON with its ETag."""
+    return Tagged(json.dumps(answer).encode(), tag_of(without_volatile(answer, shape)))

@@ -1,0 +1,272 @@
+"""`/metrics`: counters and gauges for Prometheus.
+
+The counters come from telemetry/metrics.py; the gauges are computed from one report. Label values are service names
+and fixed words, never the name of a member or a server. HAProxy's traffic figures are at its own exporter: the path
+`/metrics` of its statistics page.
+
+Prometheus chooses the format by the header `Accept`: OpenMetrics, or its own text format, which is the default.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from platform import python_version
+from typing import TypeAlias
+
+from prometheus_client import Metric, ProcessCollector
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.exposition import choose_encoder
+from prometheus_client.registry import Collector
+
+from rosterd.api.certificates import first_to_expire
+from rosterd.api.overview import PASSING, Overview
+from rosterd.model import AdminState, Status
+from rosterd.policy import Barred, Damped, Displaced, Held
+from rosterd.proxy.runtime_api.master import OldWorker
+from rosterd.reconcile.report import Report
+from rosterd.telemetry.metrics import Metrics
+
+NO_SERVICE = ""
+"""The value of the label `service` for members that no service matches, such as the balancers."""
+
+Values: TypeAlias = Mapping[tuple[str, ...], float]
+"""A number for each combination of the labels' values."""
+
+OldWorkers: TypeAlias = Sequence[OldWorker] | None
+"""HAProxy's old workers; None if the master does not answer."""
+
+DIGITS_OF_DIGEST = 12
+"""Hexadecimal digits of a digest that become a number: Prometheus keeps 53 bits exactly."""
+
+PROCESS = ProcessCollector(registry=None)
+"""The standard process metrics, under the names that all Prometheus client libraries use."""
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsCollector:
+    """All metrics at the moment of one report."""
+
+    metrics: Metrics
+    overview: Overview
+    old_workers: OldWorkers
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield each metric family once, as the library's collectors do."""
+        yield from self.metrics.registry.collect()
+        yield from PROCESS.collect()
+        yield from self._now()
+
+    def _now(self) -> Iterator[Metric]:
+        overview, report = self.overview, self.overview.report
+        version: Values = {(report.version, python_version()): 1}
+        yield _gauge(
+            "build_info", "Versions of rosterd and of Python; the value is always 1.", version, "version", "python"
+        )
+        yield from _sides(report)
+        yield _gauge("members", "Members, by service and status.", _members(overview), "service", "status")
+        yield _gauge(
+            "servers",
+            "Servers that are wanted, by state, and servers that are being removed (leaving).",
+            _servers(overview),
+            "service",
+            "state",
+        )
+        yield _gauge("servers_up", "Servers whose health check passes, as HAProxy sees it.", _up(overview), "service")
+        intervals: Values = {
+            (each.name,): each.check.interval_s * report.check_interval_factors.get(each.name, 1)
+            for each in report.services
+        }
+        yield _gauge(
+            "health_check_interval_seconds",
+            "Interval between two health checks of a server that is up; longer in clusters with thousands of servers.",
+            intervals,
+            "service",
+        )
+        yield from _zones(report)
+        yield from _certificates(report)
+        yield from _set_aside(report)
+        generations = {"desired": report.desired, "file": report.on_disk, "running": report.runs}
+        ages: Values = {(name,): report.now - each.since for name, each in generations.items() if each is not None}
+        yield _gauge(
+            "generation_age_seconds",
+            "Time since the last change of the wanted configuration, the one in the file, and the one HAProxy runs.",
+            ages,
+            "generation",
+        )
+        if report.runs is not None:
+            yield _plain(
+                "servers_digest",
+                "Digest of the servers that HAProxy runs, as a number: equal on balancers that serve the same ones.",
+                int(report.runs.servers_digest[:DIGITS_OF_DIGEST], 16),
+            )
+        if self.old_workers is not None:
+            yield from _old_workers(report, self.old_workers)
+
+
+@dataclass(frozen=True, slots=True)
+class Collected:
+    """Metric families that are ready to be written."""
+
+    families: Sequence[Metric]
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metric families."""
+        yield from self.families
+
+
+def _sides(report: Report) -> Iterator[Metric]:
+    yield _plain(
+        "ready", "1 if a complete state is in force, the member table is not stale, and HAProxy answers.", report.ready
+    )
+    yield _plain("agent_up", "1 if the Serf agent answers.", not report.agent_error)
+    yield _plain("agent_health_score", "Health score of the agent, from 0 (healthy) to 7.", report.health_score)
+    yield _plain("members_age_seconds", "Age of the member table; 0 while the agent answers.", report.members_age_s)
+    yield _plain("haproxy_up", "1 if HAProxy answers on its runtime socket.", not report.proxy_error)
+    yield _plain(
+        "haproxy_keeps_counters",
+        "1 if the counters of HAProxy's own exporter outlive a reload, 0 if they begin at zero after each.",
+        report.keeps_counters,
+    )
+    yield _plain(
+        "guard_engaged",
+        "1 if the isolation guard keeps the servers of failed members.",
+        bool(report.decided.guard),
+    )
+    overridden = bool(report.decided.guard_overridden)
+    yield _plain("guard_overridden", "1 if an operator has overridden the isolation guard.", overridden)
+    yield _plain(
+        "config_candidate_rejected",
+        "1 if the newest edit of settings or template was rejected, so that an older one is in force.",
+        bool(report.blueprint_error),
+    )
+    yield _plain("apply_failing", "1 if the wanted configuration could not be applied.", bool(report.action_error))
+    yield _plain(
+        "config_file_pending",
+        "1 if the configuration file does not have the wanted content yet.",
+        report.config_file_pending,
+    )
+
+
+def _old_workers(report: Report, workers: Sequence[OldWorker]) -> Iterator[Metric]:
+    yield _plain("haproxy_old_workers", "Old workers of HAProxy that still finish their connections.", len(workers))
+    held = _by_service(report, (session.service for worker in workers for session in worker.sessions or ()))
+    yield _gauge("haproxy_old_sessions", "Requests and connections that old workers still serve.", held, "service")
+
+
+def _certificates(report: Report) -> Iterator[Metric]:
+    files = first_to_expire(report.certificates)
+    expiry: Values = {(each.file,): each.expires_at for each in files if each.expires_at is not None}
+    text = "Time at which a certificate for HTTPS expires, in seconds since 1970; of at most 100 files."
+    yield _gauge("certificate_expiry_timestamp_seconds", text, expiry, "file")
+    text = "Files of certificates for HTTPS that cannot be used."
+    yield _plain("certificates_rejected", text, sum(bool(each.error) for each in report.certificates))
+
+
+def _zones(report: Report) -> Iterator[Metric]:
+    weights = report.weights.items()
+    serving: Values = {(service,): each.zone.serving_ratio for service, each in weights if each.zone}
+    text = "Part of the preferred zone's weight that serves, 0 to 1, for services with `prefer`."
+    yield _gauge("zone_serving_ratio", text, serving, "service")
+    forced = [service for service, each in weights for _ in each.panic_mode.ignored]
+    text = "Servers that take traffic whatever their health checks say, because too few pass."
+    yield _gauge("servers_checks_ignored", text, _by_service(report, forced), "service")
+    out = [service for service, each in weights for _ in each.ejected]
+    text = "Servers that get next to no traffic because too many of their responses were errors (`error_limit`)."
+    yield _gauge("servers_ejected", text, _by_service(report, out), "service")
+    starting = [service for service, each in weights for _ in each.ramp.since]
+    text = "Servers that take traffic and do not have all of their weight yet (`slow_start_s`)."
+    yield _gauge("servers_starting", text, _by_service(report, starting), "service")
+    spilled: Values = {(service,): each.zone.spilled_ratio for service, each in weights if each.zone}
+    text = "Part of the traffic, 0 to 1, that goes to other zones because too little of the preferred one serves."
+    yield _gauge("zone_spilled_ratio", text, spilled, "service")
+
+
+def _set_aside(report: Report) -> Iterator[Metric]:
+    decided = report.decided
+    text = "Members whose name, address or tags do not parse."
+    yield _plain("members_quarantined", text, len(decided.quarantined))
+    found: tuple[tuple[str, str, Iterable[Held | Damped | Barred | Displaced]], ...] = (
+        ("kept", "Servers that are kept although their member is not alive, or drained by its tag.", decided.held),
+        ("damped", "Servers that wait because their members join, leave or change too often.", decided.damped),
+        ("barred", "Servers that may not serve because of their address, port, name or `track`.", decided.barred),
+        ("displaced", "Servers whose address and port another server has.", decided.displaced),
+    )
+    for kind, text, servers in found:
+        yield _gauge(f"servers_{kind}", text, _by_service(report, [each.service for each in servers]), "service")
+    left_out = [full.service for full in decided.full for _ in full.left_out]
+    text = "Members that do not serve because their service has `max_servers` servers."
+    yield _gauge("servers_left_out", text, _by_service(report, left_out), "service")
+
+
+def _members(overview: Overview) -> Values:
+    """Count members by service and status; a quarantined member matches no service."""
+    counted: dict[tuple[str, ...], float] = {
+        (service.name, status.value): len(overview.members.get((service.name, status.value), ()))
+        for service in overview.report.services
+        for status in Status
+    }
+    for status in Status:
+        if others := overview.members.get((None, status.value)):
+            counted[NO_SERVICE, status.value] = len(others)
+    return counted
+
+
+def _servers(overview: Overview) -> Values:
+    report = overview.report
+    states = (*(state.value for state in AdminState), "leaving")
+    counted: Counter[tuple[str, ...]] = Counter(
+        {(service.name, state): 0 for service in report.services for state in states}
+    )
+    for backend in overview.backends:
+        for state in AdminState:
+            counted[backend.service, state.value] = len(overview.servers_in(backend.service, state))
+    running = report.running.backends if report.running else {}
+    counted.update((service, "leaving") for service, name in report.departed if name in running.get(service, {}))
+    return counted
+
+
+def _up(overview: Overview) -> Values:
+    report = overview.report
+    services = [*(each.name for each in report.services), *(report.running.backends if report.running else ())]
+    return {(service,): len(overview.servers_in(service, PASSING)) for service in services}
+
+
+def _by_service(report: Report, services: Iterable[str]) -> Values:
+    counted: Counter[tuple[str, ...]] = Counter({(service.name,): 0 for service in report.services})
+    counted.update((service,) for service in services)
+    return counted
+
+
+def _plain(name: str, text: str, value: float) -> Metric:
+    return _gauge(name, text, {(): value})
+
+
+def _gauge(name: str, text: str, values: Values, *labels: str) -> Metric:
+    family = GaugeMetricFamily(f"rosterd_{name}", text, labels=labels)
+    for key, value in values.items():
+        family.add_metric(key, value)
+    return family
+
+
+@dataclass(frozen=True, slots=True)
+class Format:
+    """A text format of metrics."""
+
+    encode: Callable[[Collector], bytes]
+    content_type: str
+
+
+TEXT = Format(*choose_encoder("text/plain; version=0.0.4"))
+OPENMETRICS = Format(*choose_encoder("application/openmetrics-text; version=1.0.0"))
+FORMATS = {"text/plain": TEXT, "application/openmetrics-text": OPENMETRICS}
+
+
+def format_for(accept: str) -> Format:
+    """Return the first format that the header `Accept` names; Prometheus names the one that it prefers first.
+
+    The library's own choice raises for a version that is no number.
+    """
+    kinds = (each.partition(";")[0].strip().lower() for each in accept.split(","))
+    return next((FORMATS[kind] for kind in kinds if kind in FORMATS), TEXT)

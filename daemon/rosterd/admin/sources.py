@@ -1,0 +1,173 @@
+"""The data sources of the admin server, some of which query HAProxy on demand."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NamedTuple
+
+from rosterd.admin.cache import MAX_HAPROXY_SHARE, MAX_KEPT_S, SingleFlight
+from rosterd.admin.traffic import TrafficHistory
+from rosterd.api.overview import Follower, Overview
+from rosterd.errors import ProxyError
+from rosterd.model.member import BalancerState
+from rosterd.proxy.reload import Master
+from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, OldWorker, by_master, connections_in, sessions_in
+from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, SHOW_TRAFFIC, Reading, TrafficAnswer, traffic_of
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.report import Report
+from rosterd.settings import ProxySettings
+from rosterd.system.event_loop import in_slices
+from rosterd.telemetry.events import EventBuffer
+from rosterd.telemetry.metrics import Metrics
+
+
+@dataclass(frozen=True, slots=True)
+class DataSources:
+    """The sources of every answer: current report, event history, counters, traffic and old workers.
+
+    `version` changes whenever anything but the ages in the report may have changed. Traffic and old workers are read
+    from HAProxy when a request needs them: `traffic` that of all servers, `traffic_of` that of the servers with these
+    ids. `old_workers` is None if the master does not answer. `traffic_history` has the last hour. `balancers` asks all
+    balancers for their states.
+    """
+
+    report: Callable[[], Report]
+    version: Callable[[], object]
+    history: EventBuffer
+    metrics: Metrics
+    traffic: Callable[[], Awaitable[Reading]]
+    traffic_of: Callable[[Collection[int]], Awaitable[Reading]]
+    old_workers: Callable[[], Awaitable[tuple[OldWorker, ...] | None]]
+    balancers: Callable[[], Awaitable[Mapping[str, BalancerState]]]
+    traffic_history: TrafficHistory = field(default_factory=TrafficHistory)
+
+
+class Overviews:
+    """Makes each overview from the last one, and the first one in slices."""
+
+    def __init__(self, insight: DataSources) -> None:
+        """Start without an overview."""
+        self.id = secrets.token_hex(4)
+        """Distinguishes the versions of these overviews from those of an earlier process."""
+        self._insight = insight
+        self._follower = Follower()
+
+    async def latest(self) -> Overview:
+        """Return the overview of the newest report, whose digests are computed as well."""
+        report = self._insight.report()
+        for generation in report.desired, report.on_disk, report.runs:
+            if generation is not None:
+                await in_slices(generation.add_up())
+        await in_slices(self._follower.follow(report))
+        return self._follower.overview
+
+
+SESSIONS_WITHIN_S = 2.0
+"""The deadline of an old worker's answer, which lists all of its sessions: some tenths of a second for thousands."""
+
+
+async def read_old_workers(
+    master: Master, since: Callable[[], Mapping[int, float]], clock: Callable[[], float]
+) -> tuple[OldWorker, ...] | None:
+    """Return the old workers, the oldest first; None if the master does not answer.
+
+    `since` returns when each was first seen as an old one, `clock` is monotonic seconds.
+    """
+    try:
+        workers = (await master.processes()).old_workers
+    except ProxyError:
+        return None
+    ordered = sorted(workers, key=lambda worker: -worker.reloads)
+    socket = replace(master.socket, deadline_s=SESSIONS_WITHIN_S)
+    answers = (_read(socket, worker.pid, since().get(worker.pid, clock())) for worker in ordered)
+    return tuple(await asyncio.gather(*answers))
+
+
+async def _read(master: HAProxySocket, pid: int, since: float) -> OldWorker:
+    try:
+        answer = await master.ask(by_master(SHOW_OLD_WORKER, pid))
+        return OldWorker(pid, since, connections_in(answer), tuple(await in_slices(sessions_in(answer))))
+    except ProxyError:
+        return OldWorker(pid, since, None, None)
+
+
+# Reads the traffic figures of servers from HAProxy.
+#
+# The request uses a connection of its own and a short deadline: a HAProxy that hangs delays the caller by that deadline
+# and the controller not at all. A long answer is parsed while HAProxy still writes it, some lines at a time, so that
+# the
+# event loop runs in between. If HAProxy does not answer, the result has no figures but the reason.
+
+ANSWER_WITHIN_S = 0.5
+"""The deadline of the request."""
+
+
+class TrafficReader:
+    """Reads the figures for all callers, in a small part of HAProxy's time; `clock` is monotonic seconds."""
+
+    def __init__(self, socket: HAProxySocket, clock: Callable[[], float]) -> None:
+        """Start without figures."""
+        self._socket = socket
+        self._clock = clock
+        self._all = SingleFlight(partial(read_traffic, socket, clock), clock)
+        self._some_again_at = float("-inf")
+        self.latest = self._all.latest
+        """Returns the figures of all servers, which callers share."""
+        self.close = self._all.close
+
+    async def latest_of(self, ids: Collection[int]) -> Reading:
+        """Return the figures of the servers with these ids at least.
+
+        A few servers are queried alone, unless that takes more than `MAX_HAPROXY_SHARE` of the time.
+        """
+        if len(ids) > MAX_STAT_QUERIES or self._clock() < self._some_again_at:
+            return await self._all.latest()
+        began_at, self._some_again_at = self._clock(), float("inf")
+        try:
+            return await read_traffic(self._socket, self._clock, ids)
+        finally:
+            now = self._clock()
+            self._some_again_at = now + min((now - began_at) / MAX_HAPROXY_SHARE, MAX_KEPT_S)
+
+
+async def read_traffic(
+    socket: HAProxySocket, clock: Callable[[], float], ids: Collection[int] | None = None
+) -> Reading:
+    """Read the figures through `socket`, of all servers or of those with these ids; `clock` is monotonic seconds."""
+    answer = TrafficAnswer()
+    try:
+        await socket.ask_for_lines(SHOW_TRAFFIC if ids is None else traffic_of(ids), answer.read)
+        return Reading(clock(), answer.traffic(), "")
+    except ProxyError as error:
+        return Reading(clock(), None, str(error))
+
+
+class Readers(NamedTuple):
+    """Read the traffic of all servers, that of the servers with some ids, and the old workers."""
+
+    traffic: Callable[[], Awaitable[Reading]]
+    traffic_of: Callable[[Collection[int]], Awaitable[Reading]]
+    old_workers: Callable[[], Awaitable[tuple[OldWorker, ...] | None]]
+
+
+def on_demand(
+    proxy: ProxySettings, old_since: Callable[[], Mapping[int, float]], stack: contextlib.AsyncExitStack
+) -> Readers:
+    """Return the readers; `old_since` returns when each old worker became one."""
+    clock = time.monotonic
+    traffic = TrafficReader(HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S), clock)
+    old_workers = SingleFlight(partial(read_old_workers, impatient_master(proxy), old_since, clock), clock)
+    for reader in (traffic, old_workers):
+        stack.push_async_callback(reader.close)
+    return Readers(traffic.latest, traffic.latest_of, old_workers.latest)
+
+
+def impatient_master(proxy: ProxySettings) -> Master:
+    """Return the master with short deadlines, for requests of people: no figure is better than a long wait."""
+    return Master(HAProxySocket(proxy.master_socket, ANSWER_WITHIN_S), ANSWER_WITHIN_S)

@@ -1,0 +1,208 @@
+"""`/v1/status` and `/v1/members`, whole or in pages."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from heapq import nlargest
+from itertools import islice
+from typing import Any, TypeAlias
+
+from aiohttp import ETag, web
+
+from rosterd import compat
+from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, Tagged, tag_of, unchanged
+from rosterd.admin.metrics import OldWorkers
+from rosterd.admin.sources import DataSources, Overviews
+from rosterd.api import members, schema, status
+from rosterd.api import members as member_records
+from rosterd.api import status as server_rows
+from rosterd.api.overview import EVERYTHING, HEALTHY, UNHEALTHY, Cut, Overview, Selection, WrongParameter, selection_of
+from rosterd.api.schema import without_volatile
+from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
+from rosterd.system.event_loop import in_slices
+
+# The answers of `/v1/status` and `/v1/members`, whole or in pages.
+#
+# With ten thousand servers, a whole answer has some megabytes. Rules:
+#
+# - A page costs what it shows: only its rows are made, and HAProxy is asked for the traffic of its servers alone. The
+#   text of a row is kept as long as the row stays the same.
+# - The ETag is made of versions, so that no row has to be made for it. It may change although the rows of the page stay
+#   the same.
+# - The whole answer is shared by all visitors. A page is made for one visitor, and after a page that took long the next
+#   one waits (`uncached_answers`).
+
+OfHAProxy: TypeAlias = tuple[Reading, OldWorkers]
+"""What is read from HAProxy for the status: the traffic, and what old workers still serve."""
+
+
+@dataclass(frozen=True, slots=True)
+class StatusFrame:
+    """The status at one moment: `fields` are all but the servers."""
+
+    overview: Overview
+    reading: Reading
+    fields: schema.Status
+
+    def first(self, service: str, number: int) -> Sequence[str]:
+        """Return the unhealthy servers of a service, and the first ones of the others, in order."""
+        healthy = islice(self.overview.servers_in(service, HEALTHY), number)
+        return sorted([*self.overview.servers_in(service, UNHEALTHY), *healthy])
+
+    def busiest(self, service: str, number: int) -> Sequence[str]:
+        """Return the unhealthy servers of a service, and the busiest ones of the others."""
+
+        def rate(name: str) -> int:
+            figures = self.reading.of_server(service, name)
+            return figures.rate if figures else 0
+
+        busiest = nlargest(number, self.overview.servers_in(service, HEALTHY), key=rate)
+        return [*self.overview.servers_in(service, UNHEALTHY), *busiest]
+
+
+class StatusTable:
+    """Makes the answers of `/v1/status`."""
+
+    def __init__(self, insight: DataSources, overviews: Overviews) -> None:
+        """Start without kept rows."""
+        self._insight = insight
+        self._overviews = overviews
+        self._kept: server_rows.Kept = {}
+
+    async def tag(self, selection: Selection) -> ETag:
+        """Return the ETag of the selected servers, with all else. Raises WrongParameter."""
+        overview = await self._overviews.latest()
+        page = status.page_of(overview, selection)
+        old_workers = await self._insight.old_workers()
+        return self._tag(overview, selection, status.status_frame(overview, NOT_ASKED, page, old_workers))
+
+    async def page(self, selection: Selection) -> Tagged:
+        """Return the selected servers, with all else. Raises WrongParameter."""
+        overview = await self._overviews.latest()
+        page = status.page_of(overview, selection)
+        traffic = self._insight.traffic_of(_shown_ids(overview, page))
+        return await self._answer(overview, selection, page, await asyncio.gather(traffic, self._insight.old_workers()))
+
+    async def whole(self, of_haproxy: OfHAProxy) -> Tagged:
+        """Return the whole answer."""
+        overview = await self._overviews.latest()
+        return await self._answer(overview, EVERYTHING, status.page_of(overview), of_haproxy)
+
+    async def frame(self, of_haproxy: OfHAProxy) -> StatusFrame:
+        """Return the status of this moment without its servers."""
+        overview, (reading, old_workers) = await self._overviews.latest(), of_haproxy
+        fields = status.status_frame(overview, reading, status.page_of(overview), old_workers)
+        return StatusFrame(overview, reading, fields)
+
+    async def value(self, found: StatusFrame, names: Mapping[str, Iterable[str]]) -> schema.Status:
+        """Return the answer with these servers of each service."""
+        services: list[schema.Service] = []
+        for service, backend in zip(found.fields["services"], found.overview.backends, strict=True):
+            shown = names.get(backend.service, ())
+            rows = server_rows.server_rows(found.overview.report, found.reading, backend, shown, self._kept)
+            services.append({**service, "servers": await in_slices(row.value() for row in rows)})
+        return {**found.fields, "services": services}
+
+    async def _answer(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
+        reading, old_workers = of_haproxy
+        frame = status.status_frame(overview, reading, page, old_workers)
+        published, services = compat.with_old_fields("Status", frame), []
+        for service, backend in zip(published["services"], overview.backends, strict=True):
+            shown = page.groups[backend.service]
+            rows = server_rows.server_rows(overview.report, reading, backend, shown, self._kept)
+            services.append(_with_list(service, "servers", await in_slices(row.json() for row in rows)))
+        server_rows.forget(self._kept, overview.backends)
+        body = _with_list(published, "services", services).encode()
+        await asyncio.sleep(0)
+        return Tagged(body, self._tag(overview, selection, frame))
+
+    def _tag(self, overview: Overview, selection: Selection, frame: schema.Status) -> ETag:
+        versions = self._overviews.id, overview.servers_version
+        return tag_of(versions, selection, without_volatile(frame, schema.Status))
+
+
+class MemberTable:
+    """Makes the answers of `/v1/members`."""
+
+    def __init__(self, overviews: Overviews) -> None:
+        """Start without kept rows."""
+        self._overviews = overviews
+        self._kept: members.Kept = {}
+
+    async def tag(self, selection: Selection) -> ETag:
+        """Return the ETag of the selected members."""
+        return self._tag(await self._overviews.latest(), selection)
+
+    async def page(self, selection: Selection) -> Tagged:
+        """Return the selected members. Raises WrongParameter."""
+        overview = await self._overviews.latest()
+        report, page = overview.report, members.page_of(overview, selection)
+        entries = report.table.entries
+        if len(self._kept) > 2 * len(entries):
+            self._kept.clear()  # most of them are gone
+        texts = await in_slices(members.text_of(entries[name], report, self._kept) for name in page.groups[""])
+        head = {"format": member_records.FORMAT, "page": members.page_answer(page)}
+        body = _with_list(head, "members", texts).encode()
+        return Tagged(body, self._tag(overview, selection))
+
+    def _tag(self, overview: Overview, selection: Selection) -> ETag:
+        return tag_of(self._overviews.id, overview.members_version, selection)
+
+
+def _shown_ids(overview: Overview, page: Cut) -> frozenset[int]:
+    """Return the ids of the servers that a page shows, those that are being removed and the template's own included."""
+    report, running = overview.report, overview.report.running.backends if overview.report.running else {}
+    listed = (backend.by_name[name] for backend in overview.backends for name in page.groups[backend.service])
+    others = (running.get(service, {}).get(name) for service, name in (*report.departed, *report.template_servers))
+    return frozenset(each.id for each in (*listed, *others) if each is not None)
+
+
+def _with_list(fields: Mapping[str, Any], name: str, texts: Iterable[str]) -> str:
+    """Return an object as JSON, with a list whose items are JSON already."""
+    others = json.dumps({key: value for key, value in fields.items() if key != name}).removesuffix("}")
+    return f'{others}, "{name}": [{", ".join(texts)}]}}'
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TableRoute:
+    """One path: the tag and the text of its whole answer, which visitors share, and those of a page."""
+
+    path: str
+    states: Collection[str]
+    tag: Callable[[], Awaitable[ETag]]
+    whole: Callable[[], Awaitable[Tagged]]
+    page_tag: Callable[[Selection], Awaitable[ETag]]
+    page: Callable[[Selection], Awaitable[Tagged]]
+
+
+def table_route(
+    table: TableRoute, services: Callable[[], Collection[str]], own: UncachedAnswers, sender: Sender
+) -> web.RouteDef:
+    """Return the route of a table; `services` are the names that the parameter `service` may have."""
+
+    async def tag_for(selection: Selection) -> ETag:
+        if selection == EVERYTHING:
+            return await table.tag()
+        return await own.make_in_slices(lambda: table.page_tag(selection))
+
+    async def answer_to(selection: Selection) -> Tagged:
+        if selection == EVERYTHING:
+            return await table.whole()
+        return await own.make_in_slices(lambda: table.page(selection))
+
+    async def get(request: web.Request) -> web.StreamResponse:
+        try:
+            selection = selection_of(request.query, table.states, services())
+            if request.if_none_match and (same := unchanged(request, await tag_for(selection))):
+                return same
+            answer = await answer_to(selection)
+        except WrongParameter as error:
+            raise web.HTTPBadRequest(text=f"{error}\n") from error
+        headers = JSON_HEADERS | REVALIDATE
+        return answer.unchanged(request) or await sender.answer(request, answer.body, headers, answer.tag)
+
+    return web.get(table.path, get)

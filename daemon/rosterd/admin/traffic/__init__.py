@@ -1,1 +1,0 @@
-"""The traffic of servers and services: read from HAProxy, kept for an hour, drawn as charts."""

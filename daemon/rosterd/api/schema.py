@@ -1,0 +1,826 @@
+"""The JSON of the admin API and of `--json`: every field with its type and meaning.
+
+Programs rely on these names: within `/v1`, fields are added but never changed or removed. Durations are in seconds and
+their names end in `_s`; an age counts from the time of the response. `python -m tools.generated_docs` makes
+`/v1/openapi.json` from this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from typing import Annotated, Any, Final, Literal, get_args, get_type_hints
+
+from typing_extensions import TypedDict, is_typeddict
+
+VOLATILE: Final = "volatile"
+"""Marks a field that changes by itself all the time, such as an age or a traffic figure; the ETag leaves it out."""
+
+
+class Reachability(TypedDict):
+    """What the daemon knows of the connection to the agent or to HAProxy."""
+
+    reachable: bool
+    """True if it answers."""
+    state_age_s: Annotated[float, VOLATILE]
+    """Seconds since `reachable` last changed."""
+    error: str
+    """Why it does not answer; empty while it does."""
+
+
+class OldSession(TypedDict):
+    """A request, or a connection of a TCP service, that an old worker still serves."""
+
+    client: str
+    """Address and port of the client."""
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server; empty while the session has none."""
+    age_s: Annotated[int, VOLATILE]
+    """Seconds since the session began."""
+
+
+class OldWorker(TypedDict):
+    """A worker that was replaced by a reload and still finishes its connections."""
+
+    pid: int
+    """Process id of the worker."""
+    old_for_s: Annotated[float, VOLATILE]
+    """Seconds since the daemon first saw it as an old worker."""
+    connections: Annotated[int | None, VOLATILE]
+    """Client connections that are open, idle ones included; null if the worker does not answer."""
+    sessions: Annotated[int | None, VOLATILE]
+    """Requests and connections of TCP services in progress; null if the worker does not answer."""
+    oldest_sessions: Annotated[list[OldSession], VOLATILE]
+    """At most 10 of them, the oldest first."""
+
+
+class Proxy(Reachability):
+    """HAProxy. A value that is not known while HAProxy does not answer is null."""
+
+    version: str | None
+    """Version of HAProxy."""
+    pid: int | None
+    """Process id of the worker that serves."""
+    structure: str | None
+    """Digest of the settings and the template that HAProxy runs; empty if its configuration is not from rosterd."""
+    servers_digest: str | None
+    """Digest of the servers that HAProxy runs; equal on two balancers that serve the same."""
+    keeps_counters: bool
+    """True if its counters, such as `errors` of servers, outlive a reload; if false, they begin at zero after each."""
+    old_workers: list[OldWorker] | None
+    """Workers that were replaced by a reload and still finish their connections, the oldest first; null if the master
+    does not answer."""
+
+
+class Balancer(TypedDict):
+    """One balancer of the cluster, as it describes itself."""
+
+    name: str
+    """Serf name of its agent."""
+    address: str
+    """Address of its agent."""
+    is_self: bool
+    """True for the balancer that answers this request."""
+    answers: bool
+    """True if its daemon has answered; if not, the fields below are null."""
+    ready: bool | None
+    """True if it is ready to take requests, see /readyz."""
+    version: str | None
+    """Version of rosterd."""
+    haproxy: str | None
+    """Version of HAProxy; null while that does not answer."""
+    members: int | None
+    """Number of members that are alive, as it sees them."""
+    servers_digest: str | None
+    """Digest of the servers that its HAProxy runs: equal on balancers that serve the same ones."""
+    serving_for_s: Annotated[float | None, VOLATILE]
+    """Seconds since these servers last changed."""
+
+
+class Difference(TypedDict):
+    """A difference between balancers."""
+
+    balancers: list[str]
+    """Serf names of the balancers that differ from the largest group of equal ones, or of one that does not answer."""
+    text: str
+    """The difference in words."""
+    for_s: Annotated[float | None, VOLATILE]
+    """Seconds for which they have served different servers; null for a balancer whose servers are not known."""
+
+
+class Balancers(TypedDict):
+    """All balancers of the cluster: members with the tag role=balancer that are alive or have failed."""
+
+    agree: bool
+    """True if all of them answer and serve the same servers."""
+    differences: list[Difference]
+    """How they differ; empty if they agree."""
+    balancers: list[Balancer]
+    """The balancers, ordered by name."""
+
+
+class Certificate(TypedDict):
+    """A file in the folder of certificates for HTTPS, and the certificate that HAProxy has for it."""
+
+    file: str
+    """Name of the file; if the folder itself cannot be used, its path."""
+    names: list[str]
+    """Host names of the certificate, at most 20; empty if HAProxy has no certificate for the file."""
+    expires_at: str | None
+    """Time at which the certificate expires (UTC); null if HAProxy has no certificate for the file."""
+    expires_in_s: Annotated[float | None, VOLATILE]
+    """Seconds until then, negative for an expired certificate."""
+    error: str
+    """Why the file cannot be used; empty if it is in use."""
+
+
+class Certificates(TypedDict):
+    """The certificates for HTTPS."""
+
+    total: int
+    """Number of files."""
+    files: list[Certificate]
+    """At most 100 of them: those with an error first, then those that expire first."""
+
+
+class Displaced(TypedDict):
+    """A server that does not serve, because another server has its address and port."""
+
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server."""
+    by: str
+    """Name of the server that has the address and port."""
+
+
+class Barred(TypedDict):
+    """A server that may not serve because of its address, port or name, or because it tracks an absent server."""
+
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server."""
+    reason: str
+    """Why the server may not serve."""
+
+
+class Full(TypedDict):
+    """A service that more members match than it may have servers."""
+
+    service: str
+    """Name of the service."""
+    max_servers: int
+    """Maximum number of servers, from the settings."""
+    left_out: int
+    """Number of members that match the service and do not serve because of the maximum."""
+    names: list[str]
+    """Serf names of these members, at most 20."""
+
+
+class Damped(TypedDict):
+    """A server that waits to serve, or keeps its old line, because its member joins, leaves or changes too often."""
+
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server."""
+    for_s: Annotated[float, VOLATILE]
+    """Seconds that it still waits if its member does not change again."""
+
+
+class Quarantined(TypedDict):
+    """A member that does not parse."""
+
+    name: str
+    """Name of the member, with unprintable characters escaped."""
+    address: str | None
+    """Address of the member; null if it does not parse."""
+    reason: str
+    """The field that does not parse, and why."""
+
+
+class StrayState(TypedDict):
+    """A member that is drained or in maintenance in a service that this balancer does not have, as after a rename."""
+
+    name: str
+    """Serf name of the member."""
+    node: str
+    """Name for people: the tag `node`, or else the Serf name."""
+    tags: list[str]
+    """The tags that have no effect, such as `state.shop=drain`."""
+
+
+class UnmatchedMember(TypedDict):
+    """A member that is alive and serves nowhere, because no service matches its tags."""
+
+    name: str
+    """Serf name of the member."""
+    node: str
+    """Name for people: the tag `node`, or else the Serf name."""
+    address: str
+    """Address of the member."""
+    tags: dict[str, str]
+    """Its values of the tags that `services.match` names."""
+
+
+class Unmatched(TypedDict):
+    """Members that no service matches, without the balancers."""
+
+    total: int
+    """Number of these members."""
+    members: list[UnmatchedMember]
+    """The first 20 of them, ordered by name."""
+
+
+class Stage(TypedDict):
+    """One stage between a node and its traffic."""
+
+    stage: str
+    """Name of the stage, such as `gossip`, `tags` or `check`; for a service, name of one of its members."""
+    service: str
+    """Name of the service that the stage is about; empty for a stage that concerns all."""
+    holds: bool
+    """True if the stage lets the node through."""
+    text: str
+    """What the stage found."""
+    setting: str
+    """Key of the setting that decided; empty if none did."""
+    remedy: str
+    """What to do; empty if the stage holds or nothing has to be done."""
+
+
+class Explanation(TypedDict):
+    """Why a node gets traffic, or does not."""
+
+    node: str
+    """Name that was asked for."""
+    what_if: str
+    """Setting and value that the answer assumes, such as `policy.hold_s=10`; empty for the settings in force."""
+    name: str | None
+    """Serf name of the node; null if no member has the name."""
+    gets_traffic: bool
+    """True if at least one service sends it new requests, or would with the setting in `what_if`; for a service, if at
+    least `min_servers` of its members get traffic."""
+    reason: str
+    """The first stage that does not hold, with its remedy; empty if all hold. A node may get traffic all the same."""
+    stages: list[Stage]
+    """All stages, in the order of the data flow; for a service, its members, at most 300, those without traffic
+    first."""
+
+
+class File(TypedDict):
+    """The configuration file that HAProxy starts from."""
+
+    in_sync: bool
+    """True if the file has the wanted configuration; otherwise rosterd is about to write it."""
+
+
+class Generation(TypedDict):
+    """Digests of a configuration at one of three places."""
+
+    structure: str
+    """Digest of the settings and the template."""
+    servers_digest: str
+    """Digest of the servers."""
+    age_s: Annotated[float, VOLATILE]
+    """Seconds since the digests last changed."""
+
+
+class Generations(TypedDict):
+    """Digests of what is wanted, in the file, and running; they are equal when nothing is left to do."""
+
+    desired: Generation | None
+    """What is wanted; null before the first decision."""
+    file: Generation | None
+    """What the configuration file says; null while that is not known."""
+    running: Generation | None
+    """What HAProxy runs; null while HAProxy has not been seen."""
+
+
+class Blueprint(TypedDict):
+    """The settings and the template."""
+
+    structure: str
+    """Digest of the settings and the template in force; empty before the first decision."""
+    error: str
+    """Why the newest edit is not in force; empty if it is."""
+
+
+class LastReload(TypedDict):
+    """The last reload that was attempted."""
+
+    age_s: Annotated[float, VOLATILE]
+    """Seconds since the reload."""
+    reasons: list[str]
+    """Reasons for the reload."""
+    error: str
+    """Why the reload failed; empty if HAProxy was seen to run the new text."""
+
+
+class Refused(TypedDict):
+    """Commands that the running worker rejected on its runtime socket."""
+
+    commands: list[str]
+    """The commands, one per line."""
+    error: str
+    """HAProxy's answer."""
+
+
+class Alive(TypedDict):
+    """The daemon is alive."""
+
+    alive: Literal[True]
+    """True in every answer."""
+
+
+class Ready(TypedDict):
+    """Whether the balancer is ready."""
+
+    ready: bool
+    """True if a complete state is in force, the member table is not stale, and HAProxy answers; with `service`, only if
+    that service also has a server that serves."""
+    reasons: list[str]
+    """Why the balancer is not ready; empty if it is."""
+    not_serving: list[str]
+    """Services without a server that serves, whatever service was asked for; empty while HAProxy does not answer."""
+
+
+class Page(TypedDict):
+    """Which part of the rows an answer has."""
+
+    total: int
+    """Number of rows that the request selects, on this page and all others."""
+    next: str | None
+    """Value of the parameter `after` for the next page; null on the last one."""
+
+
+class Member(TypedDict):
+    """A row of the member table."""
+
+    name: str
+    """Serf name of the member, with unprintable characters escaped."""
+    node: str
+    """Name for people: the tag `node`, or else the Serf name."""
+    address: str | None
+    """Address of the member; null if it is not known, because the member is quarantined or was inherited from
+    HAProxy."""
+    role: str | None
+    """The tag `role`; null if there is none."""
+    status: Literal["alive", "leaving", "left", "failed", "unseen"]
+    """Status in Serf; `unseen` for a member that Serf no longer lists although its server serves."""
+    status_age_s: Annotated[float, VOLATILE]
+    """Seconds in this status."""
+    departures: Annotated[float, VOLATILE]
+    """Points for flap damping: 1 for each departure, 0.05 for another change of weight or state; they halve every
+    `policy.flap_half_life_s`."""
+    quarantined: str
+    """Why the member does not parse; empty if it does."""
+    tags: dict[str, str]
+    """All tags; empty for a member that does not parse."""
+
+
+class Members(TypedDict):
+    """The member table."""
+
+    members: list[Member]
+    """Members, ordered by name; only those that the request selects."""
+    page: Page
+    """Which part of the members is listed."""
+    format: int
+    """Version of this document as a file for `rosterd render --members`; a file without the field has version 1."""
+
+
+class NodeState(TypedDict):
+    """Result for one node."""
+
+    node: str
+    """Name for people: the tag `node`, or else the Serf name."""
+    name: str
+    """Serf name of the node."""
+    services: list[str]
+    """Services in which alone the state was requested; empty for the whole node."""
+    done: bool
+    """True if the member table shows the state."""
+    after_s: float | None
+    """Seconds until the member table showed the state; null if it showed it before, or does not show it."""
+    problem: str
+    """Why the node does not have the state; empty if it has."""
+
+
+class States(TypedDict):
+    """What `rosterd drain`, `maint` and `ready` print as JSON."""
+
+    state: Literal["ready", "drain", "maint"]
+    """State that was requested."""
+    nodes: list[NodeState]
+    """Nodes in the order in which they were given."""
+
+
+class Reason(TypedDict):
+    """A reason for a reload of HAProxy."""
+
+    kind: str
+    """Kind of the reason, one of a fixed set of words."""
+    detail: str
+    """What differs."""
+
+
+# `for` is a word of Python.
+Wait = TypedDict("Wait", {"service": str, "server": str, "for": str})
+Wait.__doc__ = "What the next action on a server waits for."
+
+
+class Line(TypedDict):
+    """A line of the configuration that differs between the text that HAProxy runs and the text that is wanted."""
+
+    change: Literal["added", "removed"]
+    """`added` if only the wanted text has the line, `removed` if only the running text has it."""
+    section: str
+    """Section that contains the line, such as `backend shop`."""
+    line: str
+    """The line; `server a, b … backup` stands for the server lines of a and b."""
+
+
+class Plan(TypedDict):
+    """The next step towards what is wanted."""
+
+    action: Literal["nothing", "runtime", "reload", "unknown"]
+    """Kind of the step; `unknown` while HAProxy has not been seen."""
+    reasons: list[Reason]
+    """Why a reload is due."""
+    commands: list[str]
+    """Commands for HAProxy's runtime socket."""
+    waits: list[Wait]
+    """What the step after that waits for."""
+    lines: list[Line]
+    """Lines of the configuration that differ, at most 100."""
+    lines_total: int
+    """Number of lines that differ."""
+    left: list[Reason]
+    """Differences that the plan does not remove: text with `reload.on_text = "warn"`, servers that the template leaves
+    out, and what a reload with this very text has not changed."""
+
+
+class DryRun(Plan):
+    """What the present files would change."""
+
+    refused: str
+    """Why HAProxy rejects the text, by `haproxy -c`; empty if HAProxy accepts it, or if no reload is due."""
+    diff: list[str]
+    """Unified diff from the text that HAProxy runs to the wanted one; empty while the former is not known."""
+    certificates: list[str]
+    """Files of certificates for HTTPS that differ from what HAProxy has, each behind `add`, `replace` or `remove`."""
+
+
+class Traffic(TypedDict):
+    """Figures that HAProxy counts, read for this request; null where they are not known."""
+
+    sessions: Annotated[int | None, VOLATILE]
+    """Requests in progress."""
+    queue: Annotated[int | None, VOLATILE]
+    """Requests that wait for a connection."""
+    rate_per_s: Annotated[int | None, VOLATILE]
+    """New requests in the last second."""
+    errors: Annotated[int | None, VOLATILE]
+    """Failed connections and responses since the last reload, including requests that succeeded on another server. With
+    `proxy.keep_counters`, since HAProxy started."""
+
+
+class Server(Traffic):
+    """A server that is wanted."""
+
+    name: str
+    """Name of the server: the member's Serf name."""
+    id: int
+    """HAProxy's id of the server; it is the same after a restart."""
+    address: str
+    """Address that the server listens on."""
+    port: int
+    """Port that the server listens on."""
+    weight: int
+    """Weight from 0 to 256; 0 for a server that its tag takes out."""
+    running_weight: int | None
+    """Weight in HAProxy. It differs from `weight` with `prefer`, `slow_start_s` and `error_limit`, and may be 0 for a
+    server that is ejected or in another zone. Null while HAProxy does not have the server."""
+    weight_reason: Literal["", "ejected", "other_zone", "panic_mode", "slow_start", "spillover"]
+    """Why the server does not simply get its share by `weight`: the first of these that applies. Empty if none does."""
+    state: Literal["ready", "drain", "maint"]
+    """State that the member's tag or an operator has set."""
+    up: bool | None
+    """True if the health check passes, as HAProxy sees it; null while that is not known, as before the first one."""
+    kept: str
+    """Why the server is kept although its member is not alive, or its tag drains it; empty if neither holds."""
+    kept_for_s: Annotated[float | None, VOLATILE]
+    """Seconds until a kept server is removed if nothing changes; null if no time ends that, but another server that
+    answers, or the end of the isolation guard."""
+    manual_state: Literal["drain", "maint"] | None
+    """State that an operator has set on HAProxy itself; null for none."""
+    out_by_agent: Literal["drain", "maint"] | None
+    """State that the server's own agent (`agent-check`) has set; null for none."""
+    out_by_tracked: Literal["drain", "maint"] | None
+    """State of the server that this one tracks (`track`); null for none."""
+    check: Annotated[str | None, VOLATILE]
+    """Result of the last health check, such as L7OK; empty if there is no check."""
+    down_reason: str
+    """Why the server is down, in words; empty if it is not down."""
+    health_age_s: Annotated[int | None, VOLATILE]
+    """Seconds since the server came up or went down; a reload does not reset it."""
+
+
+class Leaving(TypedDict):
+    """A server that is being removed."""
+
+    name: str
+    """Name of the server."""
+    leaving_for_s: Annotated[float, VOLATILE]
+    """Seconds since the server ceased to receive new requests."""
+    sessions: Annotated[int | None, VOLATILE]
+    """Requests that the server still has; null until they are counted."""
+
+
+class TemplateServer(Traffic):
+    """A server of the template's own in a service's section: HAProxy checks its health, rosterd never removes it."""
+
+    name: str
+    """Name of the server."""
+    address: str | None
+    """Address that the server listens on; null for a unix socket, or a name that does not resolve."""
+    port: int
+    """Port that the server listens on."""
+    weight: int
+    """Weight from 0 to 256."""
+    state: Literal["ready", "drain", "maint"]
+    """State in HAProxy."""
+    up: bool
+    """True if the health check passes, as HAProxy sees it."""
+    check: Annotated[str | None, VOLATILE]
+    """Result of the last health check, such as L7OK; empty if there is no check."""
+
+
+class Ejected(TypedDict):
+    """A server that gets next to no traffic, because too many of its responses were errors."""
+
+    server: str
+    """Name of the server."""
+    error_ratio: float
+    """Part of its responses that were errors, 0 to 1."""
+    for_s: Annotated[float, VOLATILE]
+    """Seconds until it gets its share again."""
+
+
+class Zone(TypedDict):
+    """The zone of this balancer, which a service prefers."""
+
+    name: str
+    """Value of the tag `services.prefer` on the balancer's own agent."""
+    serving_ratio: float
+    """Part of the zone's weight that serves, 0 to 1."""
+    spilled_ratio: float
+    """Part of the traffic that goes to other zones because too little of this one serves, 0 to 1."""
+    priorities: list[list[str]]
+    """The other zones, in the order in which they get that part; those of one list share it by weight."""
+
+
+class Routing(TypedDict):
+    """Which clients reach a service, and which members serve it."""
+
+    bind: str
+    """Addresses that accept its clients, separated by commas."""
+    hosts: list[str]
+    """Host names that choose the service; empty for a TCP service, which has an address of its own."""
+    is_default: bool
+    """True if the service also gets the requests whose host names no service."""
+    match: dict[str, str]
+    """Tags that a member must have to serve."""
+    port: int
+    """Port of the servers whose members name none."""
+    balance: str
+    """Load-balancing algorithm."""
+
+
+class ServerStates(TypedDict):
+    """Number of the wanted servers of a service in each state, whichever of them the answer lists."""
+
+    up: int
+    """Servers that are up and take requests."""
+    down: int
+    """Servers whose health check fails."""
+    unknown: int
+    """Servers whose health HAProxy has not reported yet."""
+    drain: int
+    """Servers that get no new requests."""
+    maint: int
+    """Servers that get no requests and no health checks."""
+
+
+class Service(Traffic):
+    """A service of the settings."""
+
+    name: str
+    """Name of the service and of its backend."""
+    routing: Routing | None
+    """Which clients reach the service, and which members serve it; null while the service is only in an edit that
+    HAProxy has not been proven to run yet."""
+    serving: int | None
+    """Number of servers that take new requests, the template's own included; null while HAProxy does not answer."""
+    min_servers: int
+    """Number of servers that should at least take requests: `services.min_servers`, and never less than 1."""
+    check_interval_s: float | None
+    """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
+    servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""
+    check_interval_factor: int
+    """Factor of `check.interval_s` and `check.down_interval_s` by which the checks stay within
+    `proxy.max_checks_per_s`: 1, 2, 4 and so on."""
+    states: ServerStates
+    """Number of servers that are wanted, by state."""
+    zone: Zone | None
+    """The zone that the service prefers; null without `services.prefer`, or if the balancer's agent lacks that tag."""
+    ejected: list[Ejected]
+    """Servers that are out because of their errors (`services.error_limit`)."""
+    checks_ignored: int
+    """Number of servers that take traffic whatever their health checks say, because too few pass (`panic_ratio`)."""
+    waiting: Annotated[int, VOLATILE]
+    """Number of requests that wait for a server (`services.wait_for_server_s`)."""
+    servers: list[Server]
+    """Servers that are wanted, ordered by name; only those that the request selects."""
+    leaving: list[Leaving]
+    """Servers that are being removed."""
+    template_servers: list[TemplateServer]
+    """Servers of the template's own, as HAProxy runs them; empty while HAProxy does not answer."""
+
+
+class Agent(Reachability):
+    """The local Serf agent."""
+
+    members_age_s: Annotated[float, VOLATILE]
+    """Age of the member table; 0 while the agent answers."""
+    stale: bool
+    """True if `members_age_s` has reached `policy.stale_after_s`: the balancer is then not ready."""
+    health_score: int
+    """Health score of the agent, from 0 (healthy) to 7."""
+    address: str | None
+    """Address of the agent's own member; null while it is not known."""
+    encrypted: bool | None
+    """True if gossip is encrypted; null while that is not known."""
+    admits_anyone: bool
+    """True if gossip is not encrypted and `policy.networks` is empty: every process that reaches the gossip port can
+    serve."""
+
+
+class Reading(TypedDict):
+    """How the traffic figures were obtained."""
+
+    age_s: Annotated[float | None, VOLATILE]
+    """Age of the figures; null if there are none."""
+    error: Annotated[str, VOLATILE]
+    """Why there are no figures; empty if there are."""
+
+
+class Status(TypedDict):
+    """State of the daemon, the agent, HAProxy and all services."""
+
+    version: str
+    """Version of rosterd."""
+    pid: int
+    """Process id of the daemon."""
+    uptime_s: Annotated[float, VOLATILE]
+    """Seconds since the daemon started."""
+    ready: bool
+    """True if a complete state is in force, the member table is not stale, and HAProxy answers."""
+    healthy: bool | None
+    """True if in each service at least `min_servers` servers take new requests; null while HAProxy does not answer."""
+    agent: Agent
+    """The local Serf agent."""
+    haproxy: Proxy
+    """HAProxy."""
+    services: list[Service]
+    """Services in the order of the settings; empty before the first decision."""
+    page: Page
+    """Which part of the servers of all services is listed."""
+    certificates: Certificates
+    """The certificates for HTTPS."""
+    traffic: Reading
+    """How the traffic figures were obtained."""
+    guard: str
+    """Why the servers of failed members are kept; empty while the isolation guard is not engaged."""
+    guard_overridden: str
+    """Why the guard would be engaged if an operator had not overridden it; empty otherwise."""
+    displaced: list[Displaced]
+    """Servers whose address and port another server has."""
+    barred: list[Barred]
+    """Servers that may not serve because of their address, port or name, or because they track a server that is
+    absent."""
+    full: list[Full]
+    """Services that more members match than they may have servers."""
+    damped: list[Damped]
+    """Servers that wait to serve, or whose changes wait, because their members change too often."""
+    quarantined: list[Quarantined]
+    """Members that do not parse."""
+    stray_states: list[StrayState]
+    """Members that serve although they have a state for a service, since that does not exist here; at most 20."""
+    unmatched: Unmatched
+    """Members that are alive and match no service."""
+    plan: Plan
+    """The next step towards what is wanted."""
+    refused: list[Refused]
+    """Commands that the running worker rejected; HAProxy is reloaded instead."""
+    file: File
+    """The configuration file that HAProxy starts from."""
+    generations: Generations
+    """Digests of what is wanted, of what the file says, and of what HAProxy runs."""
+    blueprint: Blueprint
+    """The settings and the template."""
+    action_error: str
+    """Why the wanted configuration could not be applied; empty if it could."""
+    reloads: int
+    """Number of reloads after which HAProxy was seen to run the new text."""
+    reloads_failed: int
+    """Number of reloads that failed or had no effect."""
+    last_reload: LastReload | None
+    """The last reload that was attempted; null before the first."""
+
+
+class ServiceTraffic(TypedDict):
+    """The last hour of one service.
+
+    Each list has one item for each slot, the oldest first; null where it is not known.
+    """
+
+    name: str
+    """Name of the service."""
+    requests: list[int | None]
+    """Requests; for a TCP service, connections."""
+    client_errors: list[int | None]
+    """Answers with 4xx."""
+    server_errors: list[int | None]
+    """Answers with 5xx, HAProxy's own included."""
+    retries: list[int | None]
+    """Attempts after the first one of a request."""
+    mean_ms: list[int | None]
+    """Mean response time in milliseconds; null also where there was no answer."""
+    up: list[int | None]
+    """Servers that took requests at the end of the slot."""
+    wanted: list[int | None]
+    """Servers that were wanted then."""
+
+
+class TrafficChange(TypedDict):
+    """A change of servers or of the configuration."""
+
+    slot: int
+    """Place in the lists."""
+    event: str
+    """Name of its log event."""
+    trace: str
+    """Id of the change in the log."""
+
+
+class TrafficHistory(TypedDict):
+    """The traffic of the last hour."""
+
+    slot_s: int
+    """Length of a slot in seconds."""
+    services: list[ServiceTraffic]
+    """The services, at most 50."""
+    changes: list[TrafficChange]
+    """The changes meanwhile, oldest first."""
+
+
+def without_volatile(answer: Mapping[str, Any], shape: type) -> dict[str, Any]:
+    """Return an answer of this shape without its volatile fields, at every depth."""
+    volatile, nested = _fields(shape)
+    return {
+        name: _without_volatile(value, nested[name]) if name in nested else value
+        for name, value in answer.items()
+        if name not in volatile
+    }
+
+
+def volatile_fields(shape: type) -> frozenset[str]:
+    """Return the names of the volatile fields of a shape, without those of the objects in it."""
+    return _fields(shape)[0]
+
+
+def _without_volatile(value: Any, shape: type) -> Any:  # noqa: ANN401  a field is an object, a list of them, or null
+    if isinstance(value, list):
+        return [without_volatile(each, shape) for each in value]
+    return None if value is None else without_volatile(value, shape)
+
+
+@cache
+def _fields(shape: type) -> tuple[frozenset[str], Mapping[str, type]]:
+    """Return the names of the volatile fields, and the shapes of the fields that hold objects."""
+    hints = get_type_hints(shape, include_extras=True)
+    volatile = frozenset(name for name, hint in hints.items() if VOLATILE in getattr(hint, "__metadata__", ()))
+    objects = {name: _shape_in(hint) for name, hint in hints.items()}
+    return volatile, {name: found for name, found in objects.items() if found is not None}
+
+
+def _shape_in(hint: Any) -> type | None:  # noqa: ANN401  any type that a field may have
+    if is_typeddict(hint):
+        found: type = hint
+        return found
+    return next((found for found in map(_shape_in, get_args(hint)) if found is not None), None)

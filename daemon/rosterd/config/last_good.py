@@ -1,0 +1,150 @@
+"""The state directory's format version, the last good template, and the template that the daemon starts with."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import re
+from pathlib import Path
+
+import structlog
+
+from rosterd import compat
+from rosterd.config.files import TemplateText
+from rosterd.config.renderer import Renderer
+from rosterd.config.revision import ConfigRevision
+from rosterd.config.rollout import Rollout
+from rosterd.config.template import Part, Template
+from rosterd.errors import StateDirUnreadable, TemplateError
+from rosterd.settings import Settings
+from rosterd.system.files import PRIVATE, read_regular, replace_file
+
+log = structlog.get_logger(__name__)
+
+# The state directory's format version, and the last good template, kept there for a start with a broken one.
+#
+# Earlier releases read both after a rollback. A file that is newer or damaged is reported and never replaced.
+
+GOOD_TEMPLATE = "last-good.cfg.j2"
+
+_BUNDLE = "rosterd template with its included files"
+"""The mark of a kept template with included files, which is JSON instead of the template's text."""
+
+_BUNDLE_START = re.compile(rf'\{{\s*"content": "{_BUNDLE}"')
+
+FORMAT_FILE = "format-version"
+"""Has the version of the state directory's layout. Version 1 is that of all releases so far, and needs no file."""
+
+
+def check_state_dir(state_dir: Path) -> None:
+    """Raise StateDirUnreadable if a later release has converted the directory."""
+    path = state_dir / FORMAT_FILE
+    try:
+        text = read_regular(path).decode(errors="replace").strip()
+    except OSError:  # whoever uses the directory reports why it cannot
+        return
+    if problem := compat.version_error(int(text) if re.fullmatch("[0-9]{1,9}", text) else text):
+        raise StateDirUnreadable(f"{path}: {problem}; or set proxy.state_dir to an empty directory")
+
+
+class GoodTemplate:
+    """The last template that HAProxy was proven to run, kept in the state directory.
+
+    A daemon that starts while the template file is broken uses it. The copy has the included files as well, because a
+    later mistake may be in one of them.
+    """
+
+    def __init__(self, state_dir: Path) -> None:
+        """Name the file; it is not read yet."""
+        self._path = state_dir / GOOD_TEMPLATE
+        self._kept: Template | None = None
+        self._error = ""
+
+    def read(self) -> Template | None:
+        """Return the template; None if there is none, or it cannot be read."""
+        try:
+            source, parts = _unbundled(read_regular(self._path), str(self._path))
+        except (OSError, ValueError):  # `keep` reports it
+            return None
+        return Template(str(self._path), source, parts)
+
+    async def keep(self, template: Template) -> None:
+        """Replace the kept template by a proven one. A failure is logged: HAProxy runs the template all the same."""
+        if template == self._kept:
+            return
+        try:
+            await asyncio.to_thread(self._write, _bundled(template).encode())
+        except (OSError, ValueError) as error:  # the next call tries again
+            if str(error) != self._error:
+                effect = f"{self._path}: the last good template cannot be kept: {error}"
+                log.warning("template.backup_failed", error=effect)
+            self._error = str(error)
+        else:
+            self._kept, self._error = template, ""
+
+    def _write(self, content: bytes) -> None:
+        """Replace the file in one step, unless it has this content. Raises ValueError if it is newer or damaged."""
+        try:
+            present = read_regular(self._path)
+        except OSError:
+            present = None
+        if present == content:
+            self._path.chmod(PRIVATE.mode)
+            return
+        _unbundled(present or b"", "")
+        replace_file(self._path, content)  # the template may have secrets and few readers, so the copy is private
+
+
+def _bundled(template: Template) -> str:
+    if not template.parts:
+        return template.source
+    parts = {part.name: part.source for part in template.parts}
+    return json.dumps({"content": _BUNDLE, "version": 1, "template": template.source, "parts": parts}, indent=1) + "\n"
+
+
+def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
+    """Return the template and its parts from a kept copy. Raises ValueError if it is newer or damaged."""
+    remedy = "remove the file, and rosterd writes a new one"
+    try:
+        text = content.decode()
+        if not _BUNDLE_START.match(text):  # a template without included files is kept as its text
+            return text, ()
+        found = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"the file is damaged ({error}): {remedy}") from error
+    if problem := compat.version_error(found.get("version")):
+        raise ValueError(f"the file {problem}; or {remedy}")
+    match found:
+        case {"template": str(source), "parts": dict(parts)} if all(isinstance(each, str) for each in parts.values()):
+            return source, tuple(Part(name, part, f"{label}:{name}") for name, part in sorted(parts.items()))
+        case _:
+            raise ValueError(f"the file is damaged (it has no template with parts): {remedy}")
+
+
+async def first_rollout(settings: Settings, text: TemplateText, renderer: Renderer) -> Rollout:
+    """Return the rollout at the start: from the template on disk, or from the last good one if that is broken.
+
+    Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
+    the files reports what is wrong with it.
+    """
+    check_state_dir(settings.proxy.state_dir)
+    kept = GoodTemplate(settings.proxy.state_dir).read()
+    if kept is None or (not text.error and text.template() == kept):  # as at each start without an edit
+        return Rollout(await renderer.blueprint(settings, text.template()), None)
+    good = await _blueprint_or_none(settings, kept, renderer)
+    try:
+        blueprint = await renderer.blueprint(settings, text.template())
+        if good is not None:
+            blueprint.check_rules()
+    except TemplateError:
+        if good is None:
+            raise
+        return Rollout(good, None)
+    return Rollout(blueprint, good)
+
+
+async def _blueprint_or_none(settings: Settings, template: Template, renderer: Renderer) -> ConfigRevision | None:
+    with contextlib.suppress(TemplateError):
+        return await renderer.blueprint(settings, template)
+    return None

@@ -1,0 +1,186 @@
+"""A blueprint: settings and template combined, with what their texts say without members. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
+
+from rosterd.config.template import Template
+from rosterd.config.template_rules import broken_rules, rule_samples
+from rosterd.config.template_types import Variables
+from rosterd.config.template_variables import (
+    SAMPLES,
+    Trial,
+    finished,
+    in_each_service,
+    structure_digest,
+    trial_variables,
+    variables,
+    with_servers,
+)
+from rosterd.errors import TemplateError
+from rosterd.members.table import UNKNOWN, Table, balancers_of
+from rosterd.model import Address, Backend, Balancers, Desired, Endpoint
+from rosterd.policy import Own, TemplateServers
+from rosterd.policy.candidates import Ports
+from rosterd.proxy.config_text.host_map import with_hosts
+from rosterd.proxy.config_text.parser import check_requests, frame_digest, read_contents, with_factors
+from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings.schema import effective_service
+
+JOINT = "-"
+"""The separator of the two digests in a structure: the digest of the blueprint, and that of the text's frame."""
+
+
+def is_of_blueprint(structure: str, other: str) -> bool:
+    """True if both structures have the same template and settings, so that only servers differ between the texts."""
+    return structure.partition(JOINT)[0] == other.partition(JOINT)[0]
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigRevision:
+    """Settings and template: the part of the configuration that does not depend on members.
+
+    `structure` is a digest of the texts that they make without servers and with sample servers. `template_servers` are
+    the servers in the services' sections that belong to no member. `tracked_services` has the service that a service
+    tracks, by the tracking one: its servers take their health from the same members' servers there (`track`).
+    """
+
+    settings: Settings
+    template: Template
+    structure: str = field(compare=False)
+    binds: frozenset[Endpoint] = field(compare=False)
+    template_servers: TemplateServers = field(compare=False)
+    tracked_services: Mapping[str, str] = field(compare=False)
+    services: tuple[ServiceSettings, ...] = field(compare=False, repr=False)
+    """The services with their effective values."""
+    check_requests: Mapping[str, str] = field(compare=False)
+    """The request of each HTTP check as the template writes it, by section."""
+    broken_rules: tuple[str, ...] = field(compare=False)
+    """A sentence for each rule of `template_rules` that the template breaks."""
+    without_servers: Variables = field(compare=False, repr=False)
+    """The template's variables without servers."""
+    ports: Ports = field(compare=False, repr=False)
+    """Which services each member matches, and at which port."""
+    own_weights: frozenset[str] = field(compare=False)
+    """The services in which each balancer has weights of its own."""
+    is_adjusted: bool = field(compare=False)
+    """True if the shares of a service's servers follow their health."""
+    may_name_balancers: bool = field(compare=False)
+    balancers: Balancers = field(default=UNKNOWN, compare=False)
+    """The balancers that the template's variables have: like servers, they come and go with members."""
+
+    @classmethod
+    def of(cls, settings: Settings, template: Template, texts: Iterable[str]) -> ConfigRevision:
+        """Combine settings and template; `texts` are the texts that the template makes of `trial_of(settings)`.
+
+        Raises `TemplateError` if the text has no line with its structure.
+        """
+        trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.services
+        structure = structure_digest(template, trial)
+        return cls(
+            settings,
+            template,
+            structure,
+            binds=frozenset(settings.binds()),
+            template_servers=_template_servers(settings, trial),
+            tracked_services=_tracked_services(settings, trial),
+            services=tuple(effective_service(each, settings.proxy) for each in services),
+            check_requests=_check_requests(services, trial),
+            broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
+            without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
+            ports=Ports(services),
+            own_weights=frozenset(service.name for service in services if service.has_own_weights),
+            is_adjusted=any(service.is_adjusted for service in services),
+            may_name_balancers=template.may_name_balancers,
+        )
+
+    def beside(self, table: Table, own: Address | None) -> ConfigRevision:
+        """Return the same blueprint with the balancers of a member table; `own` is this one's address."""
+        balancers = balancers_of(table, own) if self.may_name_balancers else UNKNOWN
+        if balancers == self.balancers:
+            return self
+        known = replace(self.without_servers, balancer=balancers.this, balancers=balancers.others)
+        return replace(self, without_servers=known, balancers=balancers)
+
+    def check_rules(self) -> None:
+        """Raise `TemplateError` with a sentence for each rule that the template breaks."""
+        if self.broken_rules:
+            raise TemplateError("\n".join(self.broken_rules))
+
+    def variables(self, backends: Iterable[Backend]) -> Variables:
+        """Return the template's variables with these servers."""
+        return with_servers(self.without_servers, backends)
+
+    def desired(self, backends: tuple[Backend, ...], text: str) -> Desired:
+        """Return the desired state with these servers; `text` is the text that the template makes of `variables`.
+
+        The structure in the text has two digests: the digest of the blueprint, and that of the text's own frame. A
+        template may write lines that depend on the servers, and the texts with sample servers do not show these lines.
+        """
+        text = self.with_comments(finished(text, self.without_servers.proxy), backends)
+        contents = read_contents(text, _names(backends))
+        structure = f"{self.structure}{JOINT}{frame_digest(contents)}"
+        # The text is rendered once: the blueprint's digest in it is replaced by the complete structure.
+        text = text.replace(self.structure, structure)
+        return Desired(structure, backends, text, replace(contents, structure=structure))
+
+    def with_comments(self, text: str, backends: Iterable[Backend]) -> str:
+        """Return the configuration with the services' host names and the factors of their check intervals."""
+        return with_factors(with_hosts(text, str(self.without_servers.proxy.hosts_file), self.services), backends)
+
+    def listens_at(self, addresses: frozenset[Address]) -> Own:
+        """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""
+        return Own(addresses, self.binds)
+
+
+def trial_of(settings: Settings) -> tuple[Variables, ...]:
+    """Return the variables of the texts by which a template is checked with these settings."""
+    return trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
+
+
+def template_servers_in(*blueprints: ConfigRevision) -> dict[str, dict[str, int | None]]:
+    """Return the servers that are the template's own in at least one of these blueprints."""
+    found: dict[str, dict[str, int | None]] = {}
+    for blueprint in blueprints:
+        for service, servers in blueprint.template_servers.items():
+            found.setdefault(service, {}).update(servers)
+    return found
+
+
+def _check_requests(services: Iterable[ServiceSettings], trial: Trial) -> Mapping[str, str]:
+    found = check_requests(trial.sampled)
+    elsewhere = (each for each in services if each.check.port)
+    return {
+        **found,
+        **{each.name: f"{found.get(each.name, 'TCP check')} on port {each.check.port}" for each in elsewhere},
+    }
+
+
+def _template_servers(settings: Settings, trial: Trial) -> TemplateServers:
+    """Return the servers that the text has without members, or beside the sample servers: no member is behind them."""
+    found: dict[str, dict[str, int | None]] = {service.name: {} for service in settings.services}
+    for servers, text in ((), trial.empty), (SAMPLES, trial.sampled):
+        contents = read_contents(text, _names(in_each_service(settings.services, servers)))
+        for (service, name), number in contents.template_servers.items():
+            found[service].setdefault(name, number)
+    return found
+
+
+def _tracked_services(settings: Settings, trial: Trial) -> Mapping[str, str]:
+    """Return the services in which a member's server tracks the same member's server in another service."""
+    if "track" not in trial.sampled:
+        return {}
+    backends = in_each_service(settings.services, SAMPLES)
+    found: dict[str, str] = {}
+    for (service, name), options in read_contents(trial.sampled, _names(backends)).options.items():
+        for word, value in pairwise(options):
+            tracked, _, server = value.partition("/")
+            if word == "track" and server == name and tracked != service:
+                found[service] = tracked
+    return {service: tracked for service, tracked in found.items() if any(tracked == each.service for each in backends)}
+
+
+def _names(backends: Iterable[Backend]) -> Mapping[str, frozenset[str]]:
+    return {backend.service: frozenset(server.name for server in backend.servers) for backend in backends}

@@ -1,0 +1,205 @@
+"""Builds the reconciler's dependencies and the Serf tasks from the settings."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from rosterd.admin.sources import impatient_master
+from rosterd.api.balancers import alive_balancers, own_state
+from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
+from rosterd.certificates.admission import Admission, without_https
+from rosterd.config.edits import Edits
+from rosterd.config.files import Sources, template_within
+from rosterd.config.last_good import GoodTemplate, first_rollout
+from rosterd.config.renderer import IncrementalRenderer, Renderer, combine_edit
+from rosterd.config.rollout import Rollout
+from rosterd.daemon.lifecycle import Part
+from rosterd.errors import ProxyError, SettingsError
+from rosterd.model import Snapshot
+from rosterd.model.member import BalancerState
+from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.installer import Checker, Installer
+from rosterd.proxy.reload import Master
+from rosterd.proxy.server_use import close_sessions, read_workers
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.haproxy_check import check_server_lines
+from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.old_workers import OldWorkers
+from rosterd.reconcile.parts import Dependencies, Loop
+from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.report import Report
+from rosterd.reconcile.reporter import report_of
+from rosterd.reconcile.state import HAProxyState
+from rosterd.serf import balancer_query, server_use_query
+from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
+from rosterd.serf.rpc import ask_balancers, round_trips
+from rosterd.serf.seeds import AntiEntropy, SeedJoiner, parse_seed
+from rosterd.serf.subscription import SerfTiming, Subscription
+from rosterd.settings import ProxySettings, SerfSettings, Settings, earlier_stops
+from rosterd.system.sd_notify import Notifier
+from rosterd.telemetry.metrics import Metrics
+from rosterd.telemetry.trace import traces
+
+log = structlog.get_logger(__name__)
+
+
+async def build_edits(
+    settings_file: Path | None, settings: Settings, renderer: Renderer, follow: Callable[[Iterable[Path]], object]
+) -> Edits:
+    """Read the template, and build the reader of later edits; `follow` is called with the files to watch."""
+    sources = Sources(settings_file, settings.proxy.template_file)
+    text = template_within(sources)
+    admission = Admission()
+    try:
+        settings = await admission.at_start(settings)
+    except SettingsError:  # the first reading of the files reports it
+        settings = without_https(settings)
+    rollout = await first_rollout(settings, text, renderer)
+    combine = partial(combine_edit, renderer, rollout)
+    vet = partial(check_server_lines, renderer)
+    return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit, vet)
+
+
+def build_surroundings(
+    settings: Settings, edits: Edits, renderer: Renderer, process_id: str, record: Callable[[Outcome, float], None]
+) -> Dependencies:
+    """Build what the loop works with. Nothing is started, read or asked."""
+    proxy, clock, pid = settings.proxy, time.monotonic, os.getpid()
+    socket = HAProxySocket(proxy.master_socket, proxy.socket_timeout_s)
+    master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
+    file = ConfigFile(proxy.config_file, proxy.state_dir)
+    return Dependencies(
+        pid=pid,
+        edits=edits,
+        good_template=GoodTemplate(proxy.state_dir),
+        renderer=IncrementalRenderer(renderer),
+        file=file,
+        runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
+        installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock),
+        notifier=Notifier(os.environ, pid, clock),
+        journal=Journal(traces(process_id), Metrics(), clock),
+        clock=clock,
+        jitter=random.SystemRandom().random,
+        round_trips=partial(round_trips, settings.serf.host_port, settings.serf.plain_auth_key),
+        record=record,
+    )
+
+
+def build_old_workers(proxy: ProxySettings, rollout: Rollout, haproxy: HAProxyState, metrics: Metrics) -> OldWorkers:
+    """Build the part that ends old workers, by the settings that HAProxy was last proven to run."""
+
+    def stops() -> Mapping[str, float]:
+        settings = rollout.last_good_or_candidate.settings
+        return earlier_stops(settings.proxy, settings.services)
+
+    master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
+    return OldWorkers(master, stops, lambda: haproxy.running.pid if haproxy.running else None, metrics, time.monotonic)
+
+
+def balancer_answers(loop: Loop, master: Master) -> Mapping[str, Answer]:
+    """Return the function that answers each query, by the name of the query."""
+
+    async def state(_: bytes) -> bytes:
+        now = report_of(loop)  # here, since the loop changes what it reads
+        # With thousands of servers the digests take a while, so a thread makes them.
+        return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(now)))
+
+    async def close(name: str, services: Sequence[str]) -> None:
+        names = server_names(report_of(loop), name)
+        for worker in await read_workers(master, names, services):
+            wanted = wanted_servers(report_of(loop), names, services)
+            busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
+            if servers := busy.keys() - wanted:
+                await close_sessions(master, worker, servers)
+                for key in sorted(servers):
+                    log.warning("server.sessions_closed", service=key[0], server=key[1], sessions=busy[key])
+
+    async def use(payload: bytes, *, closes: bool = False) -> bytes:
+        name, services = server_use_query.asked_in(payload)
+        if reasons := report_of(loop).not_ready:
+            return server_use_query.refusal_of("; ".join(reasons))
+        try:
+            if closes:
+                await close(name, services)
+            workers = await read_workers(master, server_names(report_of(loop), name), services)
+        except ProxyError as error:
+            return server_use_query.refusal_of(str(error))
+        contents = loop.decider.outcome.desired.contents if loop.decider.outcome else None
+        proxy = loop.rollout.last_good_or_candidate.settings.proxy
+        timing = CheckTiming(contents.options if contents else {}, proxy.server_timeout_s)
+        return server_use_query.answer_of(use_of(report_of(loop), timing, workers, name, services))
+
+    return {balancer_query.QUERY: state, server_use_query.QUERY: use, server_use_query.CLOSE: partial(use, closes=True)}
+
+
+BALANCERS_WITHIN_S = 2.0
+"""How long other balancers may take to answer a query; on a network that is well they need some tenths of a second."""
+
+
+def subscription(serf: SerfSettings, loop: Loop) -> Subscription:
+    """Return the part that follows the members. It ends if the agent refuses the auth key at the start."""
+    return Subscription(
+        address=serf.host_port,
+        auth_key=serf.plain_auth_key,
+        timing=_timing(serf),
+        listener=loop.inbox,
+        rng=random.SystemRandom(),
+    )
+
+
+def serf_parts(settings: Settings, loop: Loop) -> Iterator[Part]:
+    """Yield the other parts that talk to the Serf agent, each with connections of its own."""
+    serf, timing = settings.serf, _timing(settings.serf)
+    auth_key = serf.plain_auth_key
+
+    def latest_snapshot() -> Snapshot | None:
+        return loop.agent.snapshot
+
+    yield AntiEntropy(
+        address=serf.host_port,
+        auth_key=auth_key,
+        interval=serf.anti_entropy_interval_s,
+        timeout=timing.join_timeout,
+        latest=latest_snapshot,
+        rng=random.SystemRandom(),
+    ).run
+    yield BalancerResponder(
+        address=serf.host_port,
+        auth_key=auth_key,
+        answers=balancer_answers(loop, impatient_master(settings.proxy)),
+        waits=(serf.backoff_first_s, serf.backoff_max_s),
+        rng=random.SystemRandom(),
+    ).run
+    if serf.seeds:
+        yield SeedJoiner(
+            address=serf.host_port,
+            auth_key=auth_key,
+            seeds=tuple(map(parse_seed, serf.seeds)),
+            interval=serf.seed_interval_s,
+            join_timeout=timing.join_timeout,
+            latest=latest_snapshot,
+        ).run
+
+
+def _timing(serf: SerfSettings) -> SerfTiming:
+    return SerfTiming(
+        request_timeout=serf.request_timeout_s,
+        poll_interval=serf.poll_interval_s,
+        members_interval=serf.members_interval_s,
+        backoff_first=serf.backoff_first_s,
+        backoff_max=serf.backoff_max_s,
+    )
+
+
+async def balancer_states(serf: SerfSettings, report: Callable[[], Report]) -> Mapping[str, BalancerState]:
+    """Ask all balancers of the cluster for their states; one that does not answer in time is absent."""
+    names = alive_balancers(report())
+    return states_in(await ask_balancers(serf.host_port, serf.plain_auth_key, QUERY, b"", names, BALANCERS_WITHIN_S))

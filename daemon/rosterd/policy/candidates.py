@@ -1,0 +1,320 @@
+"""Candidates: the members that may serve in a service, and the servers that they compete with."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, TypeAlias
+
+from rosterd.members.table import Matching
+from rosterd.members.validation import effective_address, template_tags
+from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Server, ServiceTags, Status
+from rosterd.model.layered import with_changes
+from rosterd.policy.hold import Held, Holding
+from rosterd.policy.inputs import PolicyInput
+from rosterd.settings import ServiceSettings
+
+# The port of a member's server in each service.
+#
+# A node has one tag `port`, and may serve in several services, each at a port of its own. Rules, in this order:
+#
+# - The tag `port.NAME` is the port in the service NAME.
+# - The tag `port` is the port in the first service, in the order of the settings, that the member matches, and in those
+#   with the same `services.port` as that one. So a service that is added at another port never gets the first one's.
+# - Any other service has its `services.port`.
+
+
+class Ports:
+    """The ports by these services and the tags of members."""
+
+    def __init__(self, services: Iterable[ServiceSettings]) -> None:
+        self.matching = Matching(services)
+        self._are_alike = len({service.port for service in self.matching.services}) == 1
+
+    def port_of(self, member: Member, service: ServiceSettings) -> int:
+        """Return the port of the member's server in a service that it matches."""
+        own = member.service_tags.get(service.name)
+        if own is not None and own.port is not None:
+            return own.port
+        if member.port is None or self.owner_of_plain(member, service) is not None:
+            return service.port
+        return member.port
+
+    def owner_of_plain(self, member: Member, service: ServiceSettings) -> ServiceSettings | None:
+        """Return the service for which the tag `port` of the member is meant; None if it counts in this service."""
+        if self._are_alike:
+            return None
+        first = self.matching.services_of(member.tags)[0]
+        return None if first.port == service.port else first
+
+
+def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
+    """Return why an edit is rejected that changes the meaning of the tag `port` in another service; else nothing."""
+    before = {each.name: each for each in old.matching.services}
+    if _routing(old) == _routing(new):
+        return ""
+    moves = [
+        (member, service, was, now)
+        for member in members
+        for service in new.matching.services_of(member.tags)
+        if (known := before.get(service.name)) and known.port == service.port and known.matches(member.tags)
+        if (was := old.port_of(member, known)) != (now := new.port_of(member, service))
+    ]
+    if not moves:
+        return ""
+    member, service, was, now = moves[0]
+    more = f" (and {len(moves) - 1} more)" if moves[1:] else ""
+    return (
+        f"services: this edit would move {service.name}/{member.node}{more} from port {was} to {now}, because the tag "
+        f"`port` counts for the first service that a member matches: give these members the tag "
+        f"port.{service.name}={was}, then save the file again"
+    )
+
+
+def ambiguous_ports(services: Iterable[ServiceSettings]) -> Iterator[str]:
+    """Yield a warning for each service in which the tag `port` counts for only some of the members."""
+    earlier: list[ServiceSettings] = []
+    for service in services:
+        if not any(each.match.items() <= service.match.items() for each in earlier):
+            for other in (each for each in earlier if each.port != service.port and _overlap(each, service)):
+                yield (
+                    f"services: in {service.name}, the tag `port` counts only for members that do not match "
+                    f"{other.name}: give the members the tag port.{service.name}"
+                )
+                break
+        earlier.append(service)
+
+
+def _overlap(one: ServiceSettings, other: ServiceSettings) -> bool:
+    shared = one.match.keys() & other.match.keys()
+    return bool(shared) and all(one.match[tag] == other.match[tag] for tag in shared)
+
+
+def _routing(ports: Ports) -> list[tuple[str, object, int]]:
+    return [(each.name, each.match, each.port) for each in ports.matching.services]
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A server that may be served, and the hold that keeps it; `hold` is None for an alive member.
+
+    `as_last` replaces a server that its tag drains: it keeps the traffic that it has while no other server answers.
+    """
+
+    server: Server
+    hold: Held | None = None
+    as_last: Candidate | None = None
+
+    @property
+    def why(self) -> str:
+        """The reason of the hold; empty for an alive member's server."""
+        return self.hold.why if self.hold else ""
+
+    @property
+    def is_spare(self) -> bool:
+        """True if the server stays only while too few others serve, which `minimum.py` decides."""
+        return self.hold is not None and self.hold.is_spare
+
+
+def matching_members(entries: Mapping[str, Entry], matching: Matching[ServiceSettings]) -> Mapping[str, Sequence[str]]:
+    """Return the names of the alive members that match each service; a service without any is left out."""
+    found: dict[str, list[str]] = {}
+    for name, entry in entries.items():
+        if entry.status is Status.ALIVE and isinstance(entry.subject, Member):
+            for service in matching.services_of(entry.subject.tags):
+                found.setdefault(service.name, []).append(name)
+    return found
+
+
+def candidates(
+    entries: Iterable[Entry], service: ServiceSettings, served: Mapping[str, Server], holding: Holding, ports: Ports
+) -> Iterator[Candidate]:
+    """Yield the servers that may be served, ordered by name; `served` are the present lines of the service.
+
+    Only an alive member that matches the service, or one that has a line in it, can be among them.
+    """
+    for entry in sorted(entries, key=_name):
+        if (found := _candidate(entry, service, served.get(entry.name), holding, ports)) is not None:
+            yield found
+
+
+def _name(entry: Entry) -> str:
+    return entry.name
+
+
+def _candidate(
+    entry: Entry, service: ServiceSettings, line: Server | None, holding: Holding, ports: Ports
+) -> Candidate | None:
+    match entry.status, entry.subject:
+        case Status.ALIVE, Member() as member if service.matches(member.tags):
+            server = _line(member, service, line, ports)
+            return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
+        case _ if line is None or holding.has_never_passed(entry):
+            return None  # there is nothing to hold: most members that left, and servers that never passed a check
+        case Status.ALIVE, Quarantined():
+            hold = holding.of_quarantined(entry)
+        case ((Status.FAILED | Status.UNSEEN), _):
+            hold = holding.of_failed_or_unseen(entry)
+        case _:
+            return Candidate(_with_tags(line, entry.subject, service), holding.of_left(entry))
+    server = _held_line(entry.subject, service, line)
+    return Candidate(server, hold, as_last=_as_last(server, line, holding.of_drained(entry)))
+
+
+def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, line: Server) -> Server:
+    """Return the held line, unless the member's tags take the server out: the line may not have them yet.
+
+    They may have come together with the failure of the node, or beside another tag that does not parse.
+    """
+    state = AdminState.READY
+    match subject:
+        case Quarantined():
+            state = subject.state_for(service.name)
+        case Member() if service.matches(subject.tags):
+            state = subject.tags_for(service.name).state
+    line = _with_tags(line, subject, service)
+    is_same = state is AdminState.READY or (line.weight, line.state) == (0, state)
+    return line if is_same else replace(line, weight=0, state=state)
+
+
+def _with_tags(line: Server, subject: Member | Quarantined | None, service: ServiceSettings) -> Server:
+    """Return a held line with the tags of its member, which HAProxy did not know when a daemon inherited the line."""
+    if not isinstance(subject, Member):
+        return line
+    tags = template_tags(subject.tags, service.tags)
+    return line if tags == line.tags else replace(line, tags=tags)
+
+
+def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | None:
+    """Return the line with the traffic that the tag `state=drain` would remove; None if the server has none."""
+    if server.state is not AdminState.DRAIN or line is None or line.weight == 0 or line.endpoint != server.endpoint:
+        return None
+    return Candidate(replace(server, weight=line.weight, state=AdminState.READY), hold)
+
+
+def _line(member: Member, service: ServiceSettings, line: Server | None, ports: Ports) -> Server:
+    """Return the server line that the member's tags give: the present line itself if that says the same."""
+    tags = member.tags_for(service.name)
+    port, shown = ports.port_of(member, service), template_tags(member.tags, service.tags)
+    values = member.address, port, _weight(tags, service), tags.state, shown
+    if line is None:
+        return Server(member.name, 0, *values)  # ids.py gives it its id
+    if (line.address, line.port, line.weight, line.state, line.tags) == values:
+        return line
+    return Server(member.name, line.id, *values)
+
+
+def _weight(tags: ServiceTags, service: ServiceSettings) -> int:
+    """Return the weight that the tags give; 0 if the tag `state` takes the server out."""
+    if tags.state is not AdminState.READY:
+        return 0
+    return service.weight if tags.weight is None else tags.weight
+
+
+# What the servers of one service have taken: addresses with ports, and ids.
+#
+# It follows each change, so that a server that joins is compared with thousands of others by one look.
+
+_Endpoint: TypeAlias = tuple[int, int]
+"""Number of the address that requests really reach, and port: numbers are compared faster than addresses."""
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """The endpoints and the ids, each with the name of its server."""
+
+    endpoints: Mapping[_Endpoint, str]
+    ids: Mapping[int, str]
+
+    @classmethod
+    def of(cls, servers: Iterable[Server]) -> Taken:
+        """Return what these servers have taken."""
+        servers = tuple(servers)
+        return cls({endpoint_of(each): each.name for each in servers}, {each.id: each.name for each in servers})
+
+    def after(self, left: Collection[Server], came: Collection[Server]) -> Taken:
+        """Return what is taken after these servers `left` and others `came`.
+
+        A server that has changed left as it was, and came as it is.
+        """
+        return Taken(
+            with_changes(self.endpoints, {endpoint_of(each): each.name for each in came}, map(endpoint_of, left)),
+            with_changes(self.ids, {each.id: each.name for each in came}, [each.id for each in left]),
+        )
+
+
+NOTHING: Final = Taken({}, {})
+
+
+def endpoint_of(server: Server) -> tuple[int, int]:
+    """Return the server's address as a number, and its port."""
+    return int(effective_address(server.address)), server.port
+
+
+# The servers of a service that stay as they are while the rules look at the rest.
+#
+# A rule that compares servers needs to know of these only how many there are, and how many answer.
+
+
+class OthersConcerned(Exception):
+    """A rule would change one of the other servers too, so it has to look at all of them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Others:
+    """How many other servers there are, and how many of them take traffic, by the state of their check.
+
+    Once enough of them answer, the rest is not counted. `taken` is what the service has taken, and `names` are the
+    servers that are not among the others.
+    """
+
+    number: int = 0
+    answering: int = 0
+    unchecked: int = 0
+    failing: int = 0
+    taken: Taken = NOTHING
+    names: frozenset[str] = frozenset()
+
+    @property
+    def may_answer(self) -> bool:
+        """True if one of them answers, or has a check without a result."""
+        return self.answering + self.unchecked > 0
+
+    @property
+    def take_traffic(self) -> bool:
+        """True if one of them takes traffic."""
+        return self.answering + self.unchecked + self.failing > 0
+
+    def have_id(self, number: int) -> bool:
+        """Return whether one of them has this id."""
+        return self._include(self.taken.ids.get(number))
+
+    def have_place_of(self, server: Server) -> bool:
+        """Return whether one of them has the address and port of a server."""
+        return self._include(self.taken.endpoints.get(endpoint_of(server)))
+
+    def _include(self, name: str | None) -> bool:
+        return name is not None and name not in self.names
+
+    @classmethod
+    def beside(cls, names: frozenset[str], backend: Backend, taken: Taken, view: PolicyInput, enough: int) -> Others:
+        """Return the servers of a service apart from these; `enough` is how many answering ones need to be counted."""
+        checks: Counter[bool | None] = Counter()
+        for server in backend.servers:
+            if server.weight > 0 and server.name not in names:
+                checks[view.answering.get((backend.service, server.name))] += 1
+                if checks[True] >= enough:
+                    break
+        return cls(
+            number=len(backend.servers) - sum(1 for name in names if name in backend.by_name),
+            answering=checks[True],
+            unchecked=checks[None],
+            failing=checks[False],
+            taken=taken,
+            names=names,
+        )
+
+
+NO_OTHERS = Others()
+"""For a decision about all servers."""

@@ -1,0 +1,150 @@
+"""The lines of a HAProxy configuration as HAProxy splits them: words, section, condition.
+
+Pure, and the only module that splits a text into lines and words. Rules:
+
+- Only a newline ends a line. `#` begins a comment if it is neither quoted nor escaped.
+- "…" and '…' quote, and a backslash escapes the next character. `written` has the words with quotes and escapes,
+  `words` has them as HAProxy reads them. Environment variables are not expanded in either.
+- HAProxy may skip the lines between `.if` and `.endif`.
+
+Sources: HAProxy's configuration manual, "Quoting and escaping", "Conditional blocks" and "Proxies".
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from rosterd.proxy.runtime_api.responses import Recent
+
+_PROXIES = frozenset({"defaults", "frontend", "backend", "listen"})
+_OTHERS = frozenset({"global", "peers", "resolvers", "userlist", "mailers", "program", "http-errors", "ring", "cache"})
+_NEWER = frozenset({"log-forward", "log-profile", "fcgi-app", "crt-store", "traces", "acme", "healthcheck"})
+SECTIONS = _PROXIES | _OTHERS | _NEWER
+"""The words that begin a section."""
+
+_QUOTING = re.compile(r"[\"'\\]")
+_WORD = re.compile(r"""(?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s"'\\#])+|#.*|["'\\]""")
+"""A word with its quoted and escaped parts; a comment; or a quote that is not closed."""
+_QUOTED = re.compile(r"""\\(.)|"((?:\\.|[^"\\])*)"|'([^']*)'""")
+_ESCAPED = re.compile(r"\\(.)")
+
+_NESTING = {".if": 1, ".endif": -1}
+_CONDITION = re.compile(r"(?m)^[ \t]*(\.if|\.endif)\b")
+
+_HEADING = re.compile(rf"(?m)^[ \t]*({'|'.join(sorted(SECTIONS))})(?![^\s#])(?:[ \t]+(\S+))?")
+_IS_QUOTED = re.compile(r"(?m)^[ \t]*[\w.-]*[\"'\\]")
+"""A first word with quotes or escapes: it may be that of a section all the same."""
+
+_NUMBERS = re.compile(r"(?:(\d{1,6})-)?(\d{1,6})")
+
+
+class ConfigSection(NamedTuple):
+    """A section, as its first line names it: `backend NAME from BASE`. All fields are empty before the first one."""
+
+    keyword: str = ""
+    name: str = ""
+    base: str = ""
+    """The name of the `defaults` section after `from`; empty if the line has none."""
+    heading: str = ""
+    """The first line as written, with single blanks."""
+
+    @property
+    def has_servers(self) -> bool:
+        """True if the `server` lines of this section are servers of a proxy."""
+        return self.keyword in ("backend", "listen")
+
+
+class ConfigLine(NamedTuple):
+    """A line with at least one word. The first line of a section belongs to that section."""
+
+    number: int
+    """The first line of a text is number 1."""
+    text: str
+    """The whole line, with its comment."""
+    written: Sequence[str]
+    """The words with their quotes and escapes."""
+    words: Sequence[str]
+    """The words as HAProxy reads them."""
+    section: ConfigSection
+    is_conditional: bool
+
+    @property
+    def is_plain(self) -> bool:
+        """True if the words have no quotes and no escapes."""
+        return self.written is self.words
+
+    @property
+    def begins_section(self) -> bool:
+        """True for the first line of a section."""
+        return self.words[0] in SECTIONS
+
+
+def config_lines(text: str) -> Iterator[ConfigLine]:
+    """Yield the lines of a configuration, without blank lines and comments."""
+    section, depth = ConfigSection(), 0
+    lines = text.split("\n")
+    for number, (line, (written, words)) in enumerate(zip(lines, _KNOWN.results(lines), strict=True), 1):
+        if not written:
+            continue
+        depth += _NESTING.get(words[0], 0)
+        if words[0] in SECTIONS:
+            section = _section(written, words)
+        yield ConfigLine(number, line, written, words, section, depth > 0)
+
+
+def sections_for(text: str, services: Collection[str]) -> str:
+    """Return the part of a text that says all of these services' servers: their sections, and all `defaults`.
+
+    Returns the whole text where that part is not clear at a glance.
+    """
+    found = list(_HEADING.finditer(text))
+    if not found or _IS_QUOTED.search(text):
+        return text
+    kept, missing = list[str](), set(services)
+    begins = [0, *(each.start() for each in found[1:]), len(text)]
+    for each, (begin, end) in zip(found, pairwise(begins), strict=True):
+        keyword, name = each.groups()
+        if keyword == "defaults" or (keyword in ("backend", "listen") and name in services):
+            kept.append(text[begin:end])
+            missing.discard(name)
+        elif sum(map(_NESTING.__getitem__, _CONDITION.findall(text, begin, end))) != 0:
+            return text  # the condition holds for later sections too
+    return text if missing else "".join(kept)
+
+
+def template_numbers(text: str) -> range:
+    """Return the numbers of a `server-template`: 1 to N for `N`, LOW to HIGH for `LOW-HIGH`, ends included."""
+    found = _NUMBERS.fullmatch(text)
+    return range(int(found[1] or 1), int(found[2]) + 1) if found else range(0)
+
+
+def _split(line: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the words as they are written and as HAProxy reads them; the same tuple where that is the same."""
+    if not _QUOTING.search(line):
+        written = tuple(line.partition("#")[0].split())
+        return written, written
+    found = _WORD.findall(line)
+    comment = next((number for number, word in enumerate(found) if word.startswith("#")), len(found))
+    written = tuple(found[:comment])
+    words = tuple(_QUOTED.sub(_unquoted, word) for word in written)
+    return written, written if words == written else words
+
+
+_KNOWN = Recent(_split)
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    escaped, double, single = found.groups()
+    if double is not None:
+        return _ESCAPED.sub(r"\1", double)
+    return escaped if escaped is not None else single
+
+
+def _section(written: Sequence[str], words: Sequence[str]) -> ConfigSection:
+    rest = words[1:]
+    base = rest[-1] if len(rest) > 1 and rest[-2] == "from" else ""
+    name = "" if not rest or rest[0] == "from" else rest[0]
+    return ConfigSection(words[0], name, base, " ".join(written))

@@ -1,0 +1,123 @@
+"""Carries the servers' health and HAProxy's counters over a reload."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+
+import structlog
+
+from rosterd.errors import ConfigFileError, ProxyError, ProxyGarbled
+from rosterd.model import RunningServer
+from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.state_file import NO_HEALTH, known_down, new_server_rows, reads_server_state, servers_in
+from rosterd.proxy.reload import Master
+from rosterd.proxy.runtime_api.master import Processes, by_master
+from rosterd.proxy.runtime_api.responses import last_line
+from rosterd.proxy.runtime_api.servers_state import parse_servers_state
+from rosterd.system.event_loop import apart
+
+log = structlog.get_logger(__name__)
+
+# The servers' health at a reload, by the server state file, and the last state of the old worker.
+#
+# Servers that were down stay down, and new ones wait for their first check. The file is written just before the reload
+# and emptied right after it, whether or not the reload succeeded. If the health cannot be read or written, the reload
+# takes place without it: a configuration that never takes effect is worse than a server that has to fail a check again.
+
+
+@dataclass(frozen=True, slots=True)
+class LastState:
+    """The servers of the old worker just before a reload, and the number of them that the reload keeps down.
+
+    `backends` is None if the old worker did not answer. It is newer than what the daemon has last seen of that worker:
+    the check of the new text lies between the two.
+    """
+
+    backends: Mapping[str, Mapping[str, RunningServer]] | None
+    kept_down: int
+
+
+@asynccontextmanager
+async def kept_health(master: Master, file: ConfigFile, processes: Processes, text: str) -> AsyncIterator[LastState]:
+    """Let a reload to `text` start with the running worker's health results; yields that worker's last state.
+
+    `processes` are HAProxy's processes before the reload.
+    """
+    is_read = reads_server_state(text, str(file.server_state))
+    down, new, backends = NO_HEALTH, "", None
+    try:
+        if processes.workers:
+            servers_state = await master.servers_state(processes.workers[0])
+            read = partial(_read, servers_state, text if is_read else None)
+            backends, down, new = await apart(max(servers_state.count("\n"), text.count("\n")), read)
+    except ProxyError as error:
+        _log_loss(error)
+    if not is_read:
+        yield LastState(backends, 0)
+        return
+    try:
+        yield LastState(backends, servers_in(down) if _write(file, down + new) else 0)
+    finally:
+        _write(file, NO_HEALTH)
+
+
+def _read(servers_state: str, text: str | None) -> tuple[Mapping[str, Mapping[str, RunningServer]], str, str]:
+    """Return the servers, and for a reload to `text` the state file's content and further rows for new servers."""
+    backends = parse_servers_state(servers_state)
+    if text is None:
+        return backends, NO_HEALTH, ""
+    return backends, known_down(servers_state, text), new_server_rows(backends, text)
+
+
+def _write(file: ConfigFile, content: str) -> bool:
+    try:
+        file.write_server_state(content)
+    except ConfigFileError as error:
+        _log_loss(error)
+        return False
+    return True
+
+
+def _log_loss(error: ProxyError) -> None:
+    log.warning(
+        "reload.health_lost",
+        error=str(error),
+        effect="servers that are down may get requests until their first check after the reload has failed",
+    )
+
+
+# HAProxy's counters, kept over one reload by its statistics file.
+#
+# With `proxy.keep_counters`, the configuration names the file (`stats-file`), and each proxy and server has a `guid` by
+# which a new worker finds its counters there. The file is written just before the reload and emptied right after it: a
+# later start of HAProxy begins at zero, as Prometheus expects. HAProxy 3.3 has `shm-stats-file` for the same, but with
+# it
+# 3.4.7 loses the totals of backends.
+
+DUMP_COUNTERS = "dump stats-file"
+_FIRST_WORD = "#fe"
+
+
+@asynccontextmanager
+async def kept_counters(master: Master, file: ConfigFile, processes: Processes, text: str) -> AsyncIterator[None]:
+    """Let a reload to `text` start with the running worker's counters; `processes` are those before the reload."""
+    if not file.reads_counters(text) or not processes.workers:
+        yield
+        return
+    try:
+        counters = await master.socket.ask(by_master(DUMP_COUNTERS, processes.workers[0].pid))
+        if not counters.startswith(_FIRST_WORD):
+            raise ProxyGarbled(f"HAProxy's answer to '{DUMP_COUNTERS}' has no counters: {last_line(counters)[:200]!r}")
+        file.write_counters(counters)
+    except ProxyError as error:
+        log.warning("reload.counters_lost", error=str(error), effect="HAProxy's counters begin at zero")
+    try:
+        yield
+    finally:
+        try:
+            file.write_counters("")
+        except ConfigFileError as error:
+            log.warning("reload.counters_lost", error=str(error), effect="the next start of HAProxy continues them")

@@ -1,0 +1,276 @@
+"""Polls of a worker, of all servers or of a few: commands and parsers."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from rosterd.errors import ProxyGarbled
+from rosterd.model import (
+    Action,
+    Address,
+    AddServer,
+    AdminState,
+    AgentCheck,
+    IgnoreChecks,
+    Running,
+    RunningServer,
+    ServerKey,
+    SetState,
+)
+from rosterd.model.layered import with_changes
+from rosterd.model.running import CheckFailure
+from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line, number, read_address
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_servers_state
+from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, SHOW_SERVER_STAT, parse_sessions
+
+# What the daemon reads of a worker after each change: the commands, and the parser of their answers.
+#
+# Rules:
+#
+# - A command is one line, and an answer is one text. The text has no status code, so each parser names what it expects
+#   and raises `ProxyGarbled`, with the command and the unexpected line, for everything else.
+# - Differences between versions that an answer shows are handled by its parser: here, in `show_servers_state.py`,
+#   `show_stat.py` and `master.py`.
+#
+# Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.0.
+
+SHOW_INFO = "show info"
+
+MARK = "rosterd:"
+"""The beginning of the description in a configuration by rosterd; the digest of the structure follows."""
+
+
+OBSERVE = f"{SHOW_INFO};{SHOW_SERVERS}"
+"""Both commands in one line, so that both answers come from the same worker."""
+
+OBSERVE_WITH_SESSIONS = f"{OBSERVE};{SHOW_SERVER_STAT}"
+
+MAX_ASKED = 20
+"""Maximum number of servers that are asked for one by one; for more, the answer for all servers is read."""
+
+
+def observation_of(servers: Collection[tuple[str, int]]) -> str:
+    """Return the command for the observed state with the running requests of these servers, given by service and id.
+
+    The command names no service: HAProxy would take the first proxy of that name, and that may be a frontend.
+    """
+    if len(servers) > MAX_ASKED:
+        return OBSERVE_WITH_SESSIONS
+    return ";".join((OBSERVE, *(f"show stat -1 4 {number}" for number in sorted({number for _, number in servers}))))
+
+
+@dataclass(frozen=True, slots=True)
+class Info:
+    """The fields of `show info` that rosterd reads; `description` is empty if the configuration has none."""
+
+    version: str
+    pid: int
+    description: str
+    stopping: bool = False
+
+
+def parse_observation(text: str) -> Running:
+    """Parse the answer to `observation_of` some servers: the answers to its commands, each with a blank line."""
+    info_text, blank, rest = text.lstrip("\n").partition("\n\n")
+    if not blank:
+        raise garbled(OBSERVE, last_line(text))
+    servers_text, blank, stat_text = rest.lstrip("\n").partition("\n\n")
+    servers_text += blank
+    info = parse_info(info_text)
+    return Running(
+        version=info.version,
+        pid=info.pid,
+        structure=structure_of(info),
+        backends=parse_servers_state(servers_text),
+        sessions=parse_sessions(stat_text) if stat_text.strip() else {},
+        stopping=info.stopping,
+    )
+
+
+def structure_of(info: Info) -> str:
+    """Return the digest of the running configuration, empty if it has none."""
+    return info.description.removeprefix(MARK) if info.description.startswith(MARK) else ""
+
+
+_INFO_FIELDS = {
+    key: re.compile(rf"(?m)^{key}:[ \t]*(.*?)[ \t]*$") for key in ("Version", "Pid", "description", "Stopping")
+}
+"""The answer has dozens of fields and is read often, so the parser searches only for these."""
+
+
+def parse_info(text: str) -> Info:
+    """Parse the answer to `show info`, which has lines of `Key: value`."""
+    return Info(
+        version=_field(text, "Version"),
+        pid=number(SHOW_INFO, _field(text, "Pid")),
+        description=_value(text, "description"),
+        stopping=_value(text, "Stopping") == "1",
+    )
+
+
+def _value(text: str, key: str) -> str:
+    found = _INFO_FIELDS[key].search(text)
+    return found[1] if found else ""
+
+
+def _field(text: str, key: str) -> str:
+    value = _value(text, key)
+    if not value:
+        raise ProxyGarbled(f"HAProxy's answer to '{SHOW_INFO}' lacks {key}")
+    return value
+
+
+# Reads the state of a few servers, while the others count as they were.
+#
+# `show servers state` has a row for each server, and after each change of one among thousands only that one is of
+# interest. `show stat` gives one server, in other words. Rules:
+#
+# - The result is what `show servers state` would give. If a row does not clearly say all of that, there is no result,
+# and
+#   the caller reads all servers.
+# - All servers are still read at intervals: a change by another hand is seen then.
+
+SHOW_SERVER = "show stat -1 4"
+
+_NOT_CHECKED_YET = "INI"
+_CHECK_RUNS = "* "
+_NO_CHECK = "no check"
+_STOPPING = "NOLB"
+_OUT_BY_CHECK = frozenset({"DOWN", _STOPPING})
+_CLEAR_STATES = _OUT_BY_CHECK | {"UP", "DRAIN"}
+_COLUMNS = frozenset(
+    {"pxname", "svname", "qcur", "scur", "status", "sid", "addr", "uweight", "tracked", "agent_status"}
+)
+
+
+class _Unclear(Exception):
+    """A row does not say all that is to be known of its server."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartialQuery:
+    """A question for the servers with these ids, to the worker that ran what is known as `before`.
+
+    `without_check` are those that have just been added without a health check.
+    """
+
+    before: Running
+    ids: Mapping[ServerKey, int]
+    without_check: frozenset[ServerKey] = frozenset()
+
+    @classmethod
+    def of(cls, before: Running, others: Iterable[ServerKey], actions: Sequence[Action] = ()) -> PartialQuery | None:
+        """Return the question for the servers that these actions change, and for the others.
+
+        Returns None if all servers have to be read: these are too many, or one has an agent or tracks another.
+        """
+        ids: dict[ServerKey, int] = {}
+        without_check = set()
+        for service, name in (*others, *((action.service, action.name) for action in actions)):
+            known = before.backends.get(service, {}).get(name)
+            if known is not None and known.agent is not AgentCheck.NONE:
+                return None
+            if known is not None:
+                ids[service, name] = known.id
+        for action in actions:
+            if isinstance(action, IgnoreChecks):
+                return None  # it is shown as one that has no check
+            if isinstance(action, SetState) and action.state is AdminState.DRAIN:
+                return None  # a server that is down is not shown as drained
+            if isinstance(action, AddServer):
+                if not _NEEDING_MORE.isdisjoint(action.options):
+                    return None
+                ids[action.service, action.name] = action.server.id
+                if "check" not in action.options:
+                    without_check.add((action.service, action.name))
+        return cls(before, ids, frozenset(without_check)) if 0 < len(ids) <= MAX_ASKED else None
+
+    @property
+    def question(self) -> str:
+        """The command to send."""
+        return ";".join((SHOW_INFO, *(f"{SHOW_SERVER} {number}" for number in sorted(set(self.ids.values())))))
+
+    def running_by(self, text: str) -> Running | None:
+        """Return what HAProxy runs by the answer to the question; None if that does not say all of it.
+
+        Raises ProxyGarbled.
+        """
+        check_ending(SHOW_SERVER, text)
+        info_text, *answers = (answer for answer in text.split("\n\n") if answer.strip())
+        before, info = self.before, parse_info(info_text)
+        if (info.pid, structure_of(info)) != (before.pid, before.structure):
+            return None
+        found: dict[ServerKey, RunningServer] = {}
+        sessions: dict[ServerKey, int] = {}
+        try:
+            for row in (row for answer in answers for row in _rows(answer)):
+                key = row["pxname"], row["svname"]
+                if key in self.ids:
+                    known = before.backends.get(key[0], {}).get(key[1])
+                    has_no_check = key in self.without_check or (known and known.checked and not known.check_off)
+                    found[key] = _server(row, known, has_no_check=bool(has_no_check))
+                    sessions[key] = number(SHOW_SERVER, row["qcur"]) + number(SHOW_SERVER, row["scur"])
+        except _Unclear:
+            return None
+        backends = dict(before.backends)
+        for service in {service for service, _ in self.ids}:
+            changes = {name: server for (of, name), server in found.items() if of == service}
+            gone = [name for of, name in self.ids if of == service and name not in changes]
+            backends[service] = with_changes(backends.get(service, {}), changes, gone)
+        return replace(before, backends=backends, sessions=sessions, stopping=info.stopping)
+
+
+_NEEDING_MORE = frozenset({"agent-check", "track"})
+"""Options of a server of which a row of `show stat` does not say all."""
+
+
+def _rows(answer: str) -> Iterator[Mapping[str, str]]:
+    """Yield the rows of an answer to `show stat` by column. Texts that servers have sent are quoted in it."""
+    header, *rows = csv.reader(answer.strip().removeprefix("# ").splitlines())
+    if not set(header) >= _COLUMNS:
+        raise garbled(SHOW_SERVER, answer)
+    return (dict(zip(header, row, strict=False)) for row in rows)
+
+
+def _server(row: Mapping[str, str], before: RunningServer | None, *, has_no_check: bool) -> RunningServer:
+    """Return a server by its row; it is the object from `before` if nothing has changed.
+
+    HAProxy shows a server whose check is off like one that has none: `has_no_check` says that it is the latter.
+    """
+    status, _, _ = row["status"].partition(" ")
+    check = row["check_status"]
+    result = check.removeprefix(_CHECK_RUNS)
+    is_running = result != check
+    is_clear = result in PASSED_NAMES or result == _NOT_CHECKED_YET or (result in FAILURES_BY_NAME and not is_running)
+    if row["status"] == _NO_CHECK and has_no_check:
+        status, is_clear = "UP", True
+    if row["tracked"] or row["agent_status"] or status not in _CLEAR_STATES or "(" in row["status"]:
+        raise _Unclear
+    if not is_clear or (status in _OUT_BY_CHECK and before is not None and before.state is not AdminState.READY):
+        raise _Unclear  # a server that is down and in a drain is shown as one that is down
+    host, _, port = row["addr"].rpartition(":")
+    is_up, is_checked = status not in _OUT_BY_CHECK, result != _NOT_CHECKED_YET
+    server = RunningServer(
+        name=row["svname"],
+        id=number(SHOW_SERVER, row["sid"]),
+        address=_address(host),
+        port=number(SHOW_SERVER, port),
+        weight=number(SHOW_SERVER, row["uweight"]),
+        state=AdminState.DRAIN if status == "DRAIN" else AdminState.READY,
+        up=is_up,
+        checked=is_checked,
+        checking=is_running and not is_checked,
+        stopping=status == _STOPPING,
+        check_failure=FAILURES_BY_NAME.get(result, CheckFailure.NONE),
+    )
+    return before if before == server else server
+
+
+def _address(text: str) -> Address:
+    try:
+        return read_address(text.strip("[]"))
+    except ValueError:
+        raise _Unclear from None

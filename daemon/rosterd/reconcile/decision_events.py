@@ -1,0 +1,266 @@
+"""The log events of decisions: servers that are kept, left out or damped, the guard, and states that were set manually.
+
+The pure modules return facts; here they become log events, each once. Names are literals, listed in docs/log-events.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias, TypeVar
+
+import structlog
+
+from rosterd.hold_reasons import REASONS
+from rosterd.members.table import Table
+from rosterd.model import AdminState, Backend, Member, ServerKey
+from rosterd.policy import Barred, Damped, Decision, Displaced, Full, Held
+from rosterd.reconcile.state import Reachability
+from rosterd.settings import Settings
+from rosterd.telemetry.events import MAX_LISTED, split_groups
+
+log = structlog.get_logger(__name__)
+
+MAX_REASONS: Final = 5
+"""Maximum number of different reasons in one event: each may name an address."""
+
+_AboutServer: TypeAlias = Held | Barred | Displaced | Damped
+_Fact = TypeVar("_Fact")
+
+
+def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
+    """Log the states that were set or cleared manually on HAProxy."""
+    many, single = split_groups(sorted(after.keys() - before.keys()), lambda key: (key[0], after[key].value))
+    for (service, state), keys in many.items():
+        log.warning(
+            "servers.manual_state_set",
+            service=service,
+            state=state,
+            servers_total=len(keys),
+            names=[name for _, name in keys[:MAX_LISTED]],
+            effect="the servers stay in this state",
+        )
+    for service, server in single:
+        log.warning(
+            "server.manual_state_set",
+            service=service,
+            server=server,
+            state=after[service, server].value,
+            effect="the server stays in this state",
+        )
+    many, single = split_groups(sorted(before.keys() - after.keys()), lambda key: (key[0], before[key].value))
+    for (service, was), keys in many.items():
+        names = [name for _, name in keys[:MAX_LISTED]]
+        log.info("servers.manual_state_cleared", service=service, was=was, servers_total=len(keys), names=names)
+    for service, server in single:
+        log.info("server.manual_state_cleared", service=service, server=server, was=before[service, server].value)
+
+
+def log_staleness(agent: Reachability, now: float) -> None:
+    """Log that the member table has become stale, or is not stale any more."""
+    if agent.error:
+        members_age_s = round(now - agent.since, 3)
+        log.warning(
+            "members.went_stale",
+            members_age_s=members_age_s,
+            error=agent.error,
+            effect="all servers stay in service; the balancer is not ready",
+        )
+    else:
+        log.info("members.refreshed")
+
+
+def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held], float | None]) -> None:
+    """Log which servers are kept, displaced, barred or damped now and were not before, and the reverse.
+
+    `kept_for_s` gives the seconds after which a kept server is removed, None if no time ends that.
+    """
+    _log_guard(old, new)
+    _log_kept(old.held if old else (), new.held, kept_for_s)
+    _log_barred(old.barred if old else (), new.barred)
+    _log_full(old.full if old else (), new.full)
+    _log_damped(old.damped if old else (), new.damped)
+    _log_displaced(old.displaced if old else (), new.displaced)
+
+
+def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
+    """At the start and when a service goes, warn of servers whose state for one service has no effect."""
+    services = new.lines.keys()
+    if old is not None and old.lines.keys() <= services:
+        return
+    served = {name for servers in new.lines.values() for name in servers}
+    members = (entry.subject for name, entry in table.entries.items() if name in served)
+    stray = {each.node: tags for each in members if isinstance(each, Member) and (tags := each.stray_states(services))}
+    if stray:
+        log.warning(
+            "members.state_ignored",
+            members_total=len(stray),
+            names=sorted(stray)[:MAX_LISTED],
+            tags=sorted({tag for tags in stray.values() for tag in tags})[:MAX_LISTED],
+            effect="there is no such service, so the tags keep no traffic away",
+        )
+
+
+def _log_kept(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callable[[Held], float | None]) -> None:
+    if before is after:
+        return  # there may be thousands
+    were, are = _by_server(before), _by_server(after)
+    new = [are[key] for key in sorted(are) if key not in were or were[key].why != are[key].why]
+    many, single = split_groups(new, _service_and_reason)
+    for (service, why), holds in many.items():
+        log.warning(
+            "servers.kept",
+            service=service,
+            why=why,
+            reason=REASONS[why],
+            servers_total=len(holds),
+            names=_names(holds),
+        )
+    for hold in single:
+        log.warning(
+            "server.kept",
+            service=hold.service,
+            server=hold.name,
+            why=hold.why,
+            reason=REASONS[hold.why],
+            removed_in_s=kept_for_s(hold),
+        )
+    many, single = split_groups([were[key] for key in sorted(were.keys() - are.keys())], _service_and_reason)
+    for (service, why), holds in many.items():
+        log.info("servers.released", service=service, was=why, servers_total=len(holds), names=_names(holds))
+    for hold in single:
+        log.info("server.released", service=hold.service, server=hold.name, was=hold.why)
+
+
+def _service_and_reason(hold: Held) -> tuple[str, str]:
+    return hold.service, hold.why
+
+
+def _log_barred(before: Sequence[Barred], after: Sequence[Barred]) -> None:
+    many, single = split_groups(_new_in(before, after), _service_of)
+    for service, found in many.items():
+        log.warning(
+            "servers.barred",
+            service=service,
+            servers_total=len(found),
+            names=_names(found),
+            reasons=list(dict.fromkeys(each.reason for each in found))[:MAX_REASONS],
+        )
+    for out in single:
+        log.warning("server.barred", service=out.service, server=out.name, reason=out.reason)
+
+
+def _log_displaced(before: Sequence[Displaced], after: Sequence[Displaced]) -> None:
+    many, single = split_groups(_new_in(before, after), _service_of)
+    for service, found in many.items():
+        by = [each.by for each in found[:MAX_LISTED]]
+        log.warning("servers.displaced", service=service, servers_total=len(found), names=_names(found), by=by)
+    for lost in single:
+        log.warning("server.displaced", service=lost.service, server=lost.name, by=lost.by)
+
+
+def _log_full(before: Sequence[Full], after: Sequence[Full]) -> None:
+    were, are = ({each.service: each for each in some} for some in (before, after))
+    for service in sorted(are.keys() - were.keys()):
+        full = are[service]
+        log.warning(
+            "service.filled",
+            service=service,
+            max_servers=full.max_servers,
+            left_out=len(full.left_out),
+            names=list(full.left_out[:MAX_LISTED]),
+            effect="the members that came last do not serve",
+        )
+    for service in sorted(were.keys() - are.keys()):
+        log.info("service.has_room", service=service)
+
+
+def _log_damped(before: Sequence[Damped], after: Sequence[Damped]) -> None:
+    if before is after:
+        return
+    were, are = ({(each.service, each.name): each for each in some} for some in (before, after))
+    many, single = split_groups([are[key] for key in sorted(are.keys() - were.keys())], _service_of)
+    for service, found in many.items():
+        log.warning(
+            "servers.damped",
+            service=service,
+            servers_total=len(found),
+            names=_names(found),
+            effect="each server waits until its member stops changing",
+        )
+    for each in single:
+        log.warning(
+            "server.damped",
+            service=each.service,
+            server=each.name,
+            effect="the server waits until its member stops changing",
+        )
+    many, single = split_groups([were[key] for key in sorted(were.keys() - are.keys())], _service_of)
+    for service, found in many.items():
+        log.info("servers.admitted", service=service, servers_total=len(found), names=_names(found))
+    for each in single:
+        log.info("server.admitted", service=each.service, server=each.name)
+
+
+def _log_guard(old: Decision | None, new: Decision) -> None:
+    before, overridden = (old.guard, old.guard_overridden) if old else ("", "")
+    if new.guard_overridden and not overridden:
+        log.warning(
+            "guard.overridden",
+            reason=new.guard_overridden,
+            effect="servers of failed members are removed when their hold time is over",
+        )
+    elif new.guard and not before:
+        log.warning("guard.engaged", reason=new.guard, effect="no failed member is removed")
+    elif (before or overridden) and not (new.guard or new.guard_overridden):
+        log.info("guard.released", was=before or overridden)
+
+
+MAX_SINGLE_SERVICES = 10
+"""Above this number of services whose check interval changes at once, one event has all of them."""
+
+
+def log_check_intervals(before: Sequence[Backend], after: Sequence[Backend], settings: Settings) -> None:
+    """Log the services whose servers are checked more or less often than before, because their number has changed."""
+    factors = {each.service: each.check_interval_factor for each in before}
+    pairs = zip(after, settings.services, strict=True)
+    changed = [pair for pair in pairs if factors.get(pair[0].service, 1) != pair[0].check_interval_factor]
+    if len(changed) > MAX_SINGLE_SERVICES:
+        intervals_s = [service.check.interval_s * backend.check_interval_factor for backend, service in changed]
+        log.info(
+            "services.check_intervals_changed",
+            services_total=len(changed),
+            names=[backend.service for backend, _ in changed[:MAX_SINGLE_SERVICES]],
+            shortest_s=min(intervals_s),
+            longest_s=max(intervals_s),
+            max_checks_per_s=settings.proxy.max_checks_per_s,
+        )
+        return
+    for backend, service in changed:
+        log.info(
+            "service.check_interval_changed",
+            service=backend.service,
+            interval_s=service.check.interval_s * backend.check_interval_factor,
+            was_s=service.check.interval_s * factors.get(backend.service, 1),
+            servers=len(backend.servers),
+            max_checks_per_s=settings.proxy.max_checks_per_s,
+        )
+
+
+def _by_server(held: Iterable[Held]) -> dict[ServerKey, Held]:
+    return {(hold.service, hold.name): hold for hold in held}
+
+
+def _new_in(before: Sequence[_Fact], after: Sequence[_Fact]) -> Sequence[_Fact]:
+    """Return the facts that were not there before."""
+    if before is after:
+        return ()
+    known = set(before)
+    return [each for each in after if each not in known]
+
+
+def _service_of(fact: _AboutServer) -> str:
+    return fact.service
+
+
+def _names(facts: Sequence[_AboutServer]) -> list[str]:
+    return [each.name for each in facts[:MAX_LISTED]]

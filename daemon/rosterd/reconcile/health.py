@@ -1,0 +1,374 @@
+"""Which servers and services are up, draining or not yet as desired, and since when. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from rosterd.model import (
+    AdminState,
+    AgentCheck,
+    Backend,
+    Desired,
+    Plan,
+    Reload,
+    RemoveServer,
+    Running,
+    RunningServer,
+    Runtime,
+    Server,
+    ServerKey,
+)
+from rosterd.model.layered import changed_keys, with_changes
+from rosterd.model.running import CheckFailure
+
+# Servers that HAProxy does not run as desired, found among those that have changed since the last comparison.
+#
+# Of thousands of servers, a few are on their way in or out. Whatever comparison was the last one, the result is the
+# same:
+# it only says which servers need not be looked at again.
+
+NOTHING: Final[Mapping[str, RunningServer]] = {}
+NO_SERVERS: Final[frozenset[str]] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class DirtySet:
+    """The `names` of the unsettled servers by service, and the two sides that were compared."""
+
+    names: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    wanted: Mapping[str, Mapping[str, Server]] = field(default_factory=dict)
+    found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
+
+    def after(self, desired: Desired, running: Running) -> DirtySet:
+        """Return the unsettled servers of these two sides."""
+        wanted = {backend.service: backend.by_name for backend in desired.backends}
+        found = {service: running.backends.get(service, NOTHING) for service in wanted}
+        names = {}
+        for service, lines in wanted.items():
+            servers, last = found[service], self.names.get(service)
+            if last == NO_SERVERS and self.wanted[service] is lines and self.found[service] is servers:
+                names[service] = last  # as in nearly all of a thousand services
+            else:
+                names[service] = frozenset(self._of_service(service, lines, servers))
+        return DirtySet(names, wanted, found)
+
+    @property
+    def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
+        """Each unsettled server that HAProxy runs, with its desired line, None if it is to be removed."""
+        for service, names in self.names.items():
+            wanted, found = self.wanted[service], self.found[service]
+            for name in sorted(names):
+                if (server := found.get(name)) is not None:
+                    yield (service, name), wanted.get(name), server
+
+    def _of_service(
+        self, service: str, wanted: Mapping[str, Server], found: Mapping[str, RunningServer]
+    ) -> Iterator[str]:
+        changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(self.found.get(service, {}), found)
+        for name in changed.union(self.names.get(service, ())):
+            server, runs = wanted.get(name), found.get(name)
+            if (server or runs) and not (server and runs and _is_settled(server, runs)):
+                yield name
+
+
+def awaits_check(server: RunningServer) -> bool:
+    """Return whether the first check of a server without traffic is due and has not begun."""
+    is_out = server.weight == 0 or server.is_untried
+    return is_out and server.state is AdminState.READY and not (server.checked or server.checking)
+
+
+def _is_settled(server: Server, found: RunningServer) -> bool:
+    """Return whether nothing is to be done for a server in traffic, as for nearly all; False may still mean that."""
+    return (
+        found.state is server.state is AdminState.READY
+        and (found.weight, found.port, found.id) == (server.weight, server.port, server.id)
+        and found.agent is AgentCheck.NONE
+        and not found.check_off
+        and not (awaits_check(found) or found.is_untried)
+        and found.address == server.address
+    )
+
+
+# Which servers and services are up, since when, and what has changed.
+#
+# Pure. HAProxy's checks decide, and an outage has events of its own: without them the log would be silent while clients
+# get errors, since no member has changed. Rules:
+#
+# - A server counts if it should get traffic: it is wanted, has a weight, and neither its member nor an operator has
+# taken
+#   it out.
+# - A server without a result of its check keeps its last health: after a reload each server begins without one. So does
+#   one whose check is ignored, while that is tried for a moment.
+# - A service is up if a server of its section takes new requests, one of the template's own included.
+# - A service that never was up is down once none of its servers can still become its first one: no check is open, and
+# no
+#   server that has passed its check waits for its weight.
+
+NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """Whether a server or a service is up, and since when (monotonic seconds)."""
+
+    is_up: bool
+    since: float
+
+
+@dataclass(frozen=True, slots=True)
+class ServerHealthChange:
+    """A server has come up or gone down. `reason` is empty for one that is up.
+
+    `lasted_s` is how long the other state lasted, None if there was none.
+    """
+
+    service: str
+    server: str
+    is_up: bool
+    reason: str
+    lasted_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceHealthChange:
+    """Servers of one service have come up or gone down, or the whole service has.
+
+    `up` of `wanted` servers are up now. `went` is None if the service is as it was; `lasted_s` is how long the other
+    state lasted, None if there was none.
+    """
+
+    service: str
+    servers: tuple[ServerHealthChange, ...]
+    up: int
+    wanted: int
+    went: Health | None
+    lasted_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class CheckDetails:
+    """The request of each service's HTTP check (`GET /health`), and the status that failing servers returned."""
+
+    requests: Mapping[str, str] = field(default_factory=dict)
+    statuses: Mapping[ServerKey, str] = field(default_factory=dict)
+
+    def why_down(self, service: str, server: RunningServer) -> str:
+        """Return why a server that is not up gets no traffic."""
+        failure, request = server.check_failure, self.requests.get(service, "TCP check")
+        if server.out_by_agent is not AdminState.READY:
+            return f"its agent says {server.out_by_agent.value}"
+        if server.out_by_tracked is not AdminState.READY:
+            return f"the server that it tracks is in {server.out_by_tracked.value}"
+        if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
+            return failure.value or "not by its check"
+        if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
+            return f"health check failed: {request} returned {status}"
+        return f"health check failed: {request}: {failure}"
+
+
+NO_DETAILS: Final = CheckDetails()
+
+
+class HealthHistory:
+    """The health of all wanted servers and of their services. The controller is the owner."""
+
+    def __init__(self) -> None:
+        """Start without any."""
+        self.servers: Mapping[ServerKey, Health] = {}
+        self.services: Mapping[str, Health] = {}
+        self._seen: Mapping[str, Mapping[str, RunningServer]] = {}
+        self._wanted: Mapping[str, Backend] = {}
+        self._open: dict[str, frozenset[str]] = {}
+        """The servers of each service that have changed while their checks were tried."""
+
+    def see(
+        self,
+        running: Running,
+        backends: tuple[Backend, ...],
+        now: float,
+        tried: Mapping[str, frozenset[str]] = NOTHING_TRIED,
+        details: CheckDetails = NO_DETAILS,
+    ) -> tuple[ServiceHealthChange, ...]:
+        """Take what HAProxy runs, and return what has changed.
+
+        `backends` has the wanted servers, `tried` those of each service whose checks are tried for a moment. Only
+        servers that HAProxy or the decision has changed since are looked at.
+        """
+        seen = running.backends
+        if not self._open and seen is self._seen and all(self._is_known(backend) for backend in backends):
+            return ()
+        services, wanted = dict[str, Health](), {backend.service: backend for backend in backends}
+        changes = list[ServiceHealthChange]()
+        for name, backend in wanted.items():
+            here, was = seen.get(name, NOTHING), self.services.get(name)
+            if name not in self._open and self._is_known(backend) and self._seen.get(name, NOTHING) is here:
+                is_now = was
+            else:
+                names = self._changed_in(backend, here, tried.get(name, frozenset()))
+                went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
+                is_now = _of_service(backend, here, was, now)
+                changes += self._reported(backend, went, was, is_now, now)
+            if is_now is not None:
+                services[name] = is_now
+        gone = [(name, server) for name in self._wanted.keys() - wanted.keys() for server in self._wanted[name].by_name]
+        if gone:
+            self.servers = with_changes(self.servers, {}, gone)
+        self._open = {name: servers for name, servers in self._open.items() if name in wanted}
+        self.services, self._seen, self._wanted = services, seen, wanted
+        return tuple(changes)
+
+    def _is_known(self, backend: Backend) -> bool:
+        return self._wanted.get(backend.service) is backend
+
+    def _changed_in(self, backend: Backend, seen: Mapping[str, RunningServer], tried: frozenset[str]) -> frozenset[str]:
+        """Return the servers of a service that have changed. Those whose checks are `tried` count after the trial."""
+        name = backend.service
+        before = self._wanted[name].by_name if name in self._wanted else {}
+        names = changed_keys(before, backend.by_name) | changed_keys(self._seen.get(name, {}), seen)
+        names |= self._open.pop(name, frozenset())
+        if is_open := names & tried:
+            self._open[name] = is_open
+        return names - is_open
+
+    def _reported(
+        self,
+        backend: Backend,
+        servers: tuple[ServerHealthChange, ...],
+        was: Health | None,
+        is_now: Health | None,
+        now: float,
+    ) -> Iterator[ServiceHealthChange]:
+        """Yield the change of a service, if it or one of its servers has come up or gone down."""
+        turned = is_now if is_now is not None and _has_turned(was, is_now) else None
+        if servers or turned:
+            name, lasted_s = backend.service, now - was.since if turned and was else None
+            up = sum((name, each) in self.servers and self.servers[name, each].is_up for each in backend.by_name)
+            yield ServiceHealthChange(name, servers, up, len(backend.servers), turned, lasted_s)
+
+    def _take(
+        self,
+        service: str,
+        names: Iterable[str],
+        wanted: Mapping[str, Server],
+        seen: Mapping[str, RunningServer],
+        now: float,
+        details: CheckDetails,
+    ) -> Iterator[ServerHealthChange]:
+        """Update the health of these servers, and yield what has changed."""
+        known, gone = dict[ServerKey, Health](), []
+        for name in names:
+            key, last = (service, name), self.servers.get((service, name))
+            health = _health(wanted.get(name), seen.get(name), last, now)
+            if health is None:
+                gone.append(key)
+                continue
+            known[key] = health
+            if _has_turned(last, health):
+                reason = "" if health.is_up else details.why_down(service, seen[name])
+                yield ServerHealthChange(service, name, health.is_up, reason, now - last.since if last else None)
+        if known or gone:
+            self.servers = with_changes(self.servers, known, gone)
+
+
+def without_unwanted(
+    changes: Iterable[ServiceHealthChange], backends: Iterable[Backend]
+) -> Iterator[ServiceHealthChange]:
+    """Yield the changes without those of services and servers that an edit is about to remove: these are no outages."""
+    wanted = {backend.service: backend for backend in backends}
+    for change in changes:
+        backend = wanted.get(change.service)
+        if backend is None:
+            continue
+        servers = tuple(each for each in change.servers if each.is_up or _is_wanted(backend.by_name.get(each.server)))
+        if servers or change.went is not None:
+            yield replace(change, servers=servers)
+
+
+def _is_wanted(server: Server | None) -> bool:
+    return server is not None and server.state is AdminState.READY and server.weight > 0
+
+
+def _has_turned(before: Health | None, after: Health) -> bool:
+    """Return whether the health has changed. A first known state of up is no change: the server or service is new."""
+    return not after.is_up if before is None else before.is_up is not after.is_up
+
+
+def _health(wanted: Server | None, running: RunningServer | None, last: Health | None, now: float) -> Health | None:
+    """Return the health of a server that should get traffic; None for another one, and before its first check."""
+    if wanted is None or wanted.state is not AdminState.READY or wanted.weight == 0:
+        return None
+    if running is None or not running.checked or (last is not None and last.is_up is running.up):
+        return last
+    return Health(running.up, now)
+
+
+def _of_service(
+    backend: Backend, seen: Mapping[str, RunningServer], before: Health | None, now: float
+) -> Health | None:
+    is_up = any(server.serves for server in seen.values())
+    if before is not None:
+        return before if before.is_up is is_up else Health(is_up, now)
+    is_open = not backend.servers or any(_may_still_serve(wanted, seen.get(wanted.name)) for wanted in backend.servers)
+    return Health(is_up, now) if is_up or not is_open else None
+
+
+def _may_still_serve(wanted: Server, running: RunningServer | None) -> bool:
+    if running is None or not running.checked:
+        return True
+    return running.up and wanted.state is AdminState.READY and wanted.weight > 0
+
+
+MAX_ADDITIONS_ANEW = 5
+"""How often a server is removed and added again on a worker because its first check was put off. HAProxy forgets some
+first checks among many; one that is late more often is late by the template or the machine."""
+
+
+class Transitions:
+    """Since when each server is being added or removed. The planner is the owner."""
+
+    def __init__(self) -> None:
+        """Start without any."""
+        self.departed: Mapping[ServerKey, float] = {}
+        """The time since which a server that is not desired gets no new requests."""
+        self.unchecked: Mapping[ServerKey, float] = {}
+        """The time since which the first check of a server has been due without beginning."""
+        self.unsettled = DirtySet()
+        """The last comparison of what is desired with what HAProxy runs."""
+        self._added_anew: Counter[ServerKey] = Counter()
+        self._pid = 0
+
+    def note(self, desired: Desired, running: Running, now: float) -> None:
+        """Note since when each server is being added or removed; `running` is without the template's own servers.
+
+        A server is being removed from the time at which it is not desired and gets no new requests: while HAProxy still
+        sends it some, its drain time has not begun. A server is being added while its first check has not begun, unless
+        it was added again for that too often. A server that is neither is forgotten.
+        """
+        if running.pid != self._pid:
+            self._pid, self._added_anew = running.pid, Counter()
+        self.unsettled = self.unsettled.after(desired, running)
+        departed, unchecked = {}, {}
+        for key, wanted, server in self.unsettled.running:
+            if wanted is None:
+                serves = server.weight > 0 and server.state is AdminState.READY
+                departed[key] = now if serves else self.departed.get(key, now)
+            if awaits_check(server) and self._added_anew[key] < MAX_ADDITIONS_ANEW:
+                unchecked[key] = self.unchecked.get(key, now)
+        self.departed, self.unchecked = departed, unchecked
+        if self._added_anew:
+            lines = self.unsettled.wanted
+            kept = {key: times for key, times in self._added_anew.items() if key[1] in lines.get(key[0], {})}
+            self._added_anew = Counter(kept)
+
+    def note_plan(self, plan: Plan | None) -> None:
+        """Note the servers that are removed and added again for a check that was put off: that is tried some times."""
+        actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
+        removed = {(action.service, action.name) for action in actions if isinstance(action, RemoveServer)}
+        self._added_anew.update(removed & self.unchecked.keys())
+
+    def forget(self) -> None:
+        """Forget servers being added or removed: with reloads alone there are none."""
+        self.departed = self.unchecked = {}

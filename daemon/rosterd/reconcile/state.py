@@ -1,0 +1,473 @@
+"""What the reconciler remembers between passes, in one class for each owner. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from rosterd.escaping import shown_name
+from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
+from rosterd.members.table import EMPTY, Table, advance, advance_some, inherit
+from rosterd.members.validation import TaggedService, TagRules
+from rosterd.model import (
+    Address,
+    AdminState,
+    Change,
+    Member,
+    MemberRecord,
+    Running,
+    RunningServer,
+    ServerKey,
+    Snapshot,
+    Status,
+)
+from rosterd.model.fingerprint import Generation, of_running
+from rosterd.model.layered import between_common_ends, changed_keys, plain, with_changes
+from rosterd.policy import answer_of
+from rosterd.proxy.runtime_api.master import Processes
+
+STARTS_WITHIN_S = 10.0
+"""How long the agent and HAProxy may take to start beside the daemon before their silence is worth a warning."""
+
+
+@dataclass(slots=True)
+class Reachability:
+    """Whether the agent or HAProxy answers: `error` is empty while it does, `since` is the start of that state."""
+
+    since: float
+    error: str = "not reached yet"
+    has_answered: bool = False
+
+    def may_still_start(self, now: float) -> bool:
+        """Return whether it has never answered, and the daemon has not waited for long."""
+        return not self.has_answered and now < self.since + STARTS_WITHIN_S
+
+    def answers(self, now: float) -> None:
+        """Note that it answers."""
+        self.has_answered = True
+        if self.error:
+            self.since, self.error = now, ""
+
+    def fails(self, now: float, error: str) -> bool:
+        """Note that it does not answer; returns True if that, or the error, is new."""
+        is_news = self.error != error
+        if not self.error:
+            self.since = now
+        self.error = error
+        return is_news
+
+
+class AgentState:
+    """The agent's newest reply, whether it answers, and the addresses of this machine. The inbox is the owner."""
+
+    def __init__(self, now: float) -> None:
+        """Start without a reply."""
+        self.reachability = Reachability(now)
+        self.snapshot: Snapshot | None = None
+        self.machine: frozenset[Address] = frozenset()
+        """The known addresses of this machine."""
+        self.joins = False
+        """Whether the agent was seen to join other members, so that its table may lack them for a while."""
+
+    @property
+    def health_score(self) -> int:
+        """The local agent's health score, 0 (healthy) to 7; 0 before its first reply."""
+        return self.snapshot.health_score if self.snapshot else 0
+
+    def stale_at(self, limit_s: float) -> float | None:
+        """Return when the member table becomes stale, or became so; None while the agent answers."""
+        return self.reachability.since + limit_s if self.reachability.error else None
+
+    def take(self, snapshot: Snapshot) -> bool:
+        """Take a reply; returns whether it says anything new."""
+        is_news = self.snapshot != snapshot
+        if is_news:
+            self.snapshot = snapshot
+        return is_news
+
+    def note_joining(self) -> None:
+        """Note that the agent joins other members."""
+        self.joins = True
+
+    def take_addresses(self, machine: frozenset[Address]) -> None:
+        """Take the addresses of this machine."""
+        self.machine = machine
+
+
+class ManualStates:
+    """The states that were set manually on HAProxy.
+
+    A state set manually on the last worker is restored on a new one, until it is seen there or the server is no longer
+    desired: neither a reload nor a crash of HAProxy clears it, whether or not its file has the server.
+
+    A new worker also has each server in maintenance that its text has `disabled`. If no operator had set that on the
+    worker before it, the text is at fault (a `default-server disabled`) or out of date: the state is not a manual one.
+    """
+
+    def __init__(self) -> None:
+        """Start without any."""
+        self.shown: Mapping[ServerKey, AdminState] = {}
+        """Those that the present worker shows."""
+        self._restoring: Mapping[ServerKey, AdminState] = {}
+        self._of_text: frozenset[ServerKey] = frozenset()
+        self._pid = 0
+
+    @property
+    def all(self) -> Mapping[ServerKey, AdminState]:
+        """Those that the present worker shows, or is to show again."""
+        return {**self._restoring, **self.shown}
+
+    def see(
+        self, pid: int, shown: Mapping[ServerKey, AdminState], disabled: frozenset[ServerKey] = frozenset()
+    ) -> None:
+        """Take the states that the worker `pid` shows; `disabled` are the servers that its text has in maintenance."""
+        is_new = pid != self._pid
+        if is_new and self._pid:
+            self._of_text = disabled - self.all.keys()
+        self._of_text &= shown.keys()
+        if self._of_text:
+            shown = {key: state for key, state in shown.items() if key not in self._of_text}
+        waiting = self.all if is_new else self._restoring
+        self._restoring = {key: state for key, state in waiting.items() if key not in shown}
+        self.shown, self._pid = shown, pid
+
+    def restore_only(self, desired: Iterable[ServerKey]) -> None:
+        """Forget the states to restore of all servers but these."""
+        if self._restoring:
+            wanted = frozenset(desired)
+            self._restoring = {key: state for key, state in self._restoring.items() if key in wanted}
+
+
+MAX_ANSWERED = 40_000
+"""Maximum number of servers remembered as having passed a check, removed ones included."""
+
+
+class HAProxyState:
+    """What HAProxy runs, and whether it answers. The observer is the owner."""
+
+    def __init__(self, now: float) -> None:
+        """Start without an answer."""
+        self.reachability = Reachability(now)
+        self.running: Running | None = None
+        """What HAProxy runs; None while that is not known."""
+        self.generation: Generation | None = None
+        """What HAProxy was last seen to run, apart from health, and since when; None before the first look."""
+        self.manual = ManualStates()
+        self.answered: Mapping[ServerKey, None] = {}
+        """The servers whose check has ever passed, in the order in which that was seen."""
+        self._servers = _SeenServers()
+        self._standby = _Standby()
+        self._generation_of: Running | None = None
+        self._has_seen = False
+        self._newest: tuple[object, ...] = ()
+
+    @property
+    def answering(self) -> Mapping[ServerKey, bool]:
+        """Whether the health check of a (service, server) passes; absent where that is not known.
+
+        While HAProxy is unreachable, servers last seen up are reported up; servers last seen down are unknown.
+        """
+        if self.running is not None:
+            return self._servers.answers
+        return {key: True for key, answers in self._servers.answers.items() if answers}
+
+    def see(
+        self,
+        running: Running,
+        now: float,
+        template_servers: frozenset[ServerKey] = frozenset(),
+        own_weights: frozenset[str] = frozenset(),
+    ) -> None:
+        """Take what HAProxy runs, by its own answer."""
+        self.reachability.answers(now)
+        self.running = running = self._standby.marked(running)
+        newest = running.pid, running.structure, running.backends, template_servers, own_weights
+        if newest == self._newest:
+            return
+        of_members = running.without(template_servers)
+        self.generation = of_running(of_members, now, self.generation, self._generation_of, own_weights)
+        self._generation_of = of_members
+        self._see_servers(running, template_servers)
+        self._newest = newest
+
+    def see_by_master(self, running: Running, template_servers: frozenset[ServerKey] = frozenset()) -> None:
+        """Take the servers that HAProxy has by its master's word: no command reaches them."""
+        self._see_servers(self._standby.marked(running), template_servers)
+        self.running = None
+
+    def see_last(
+        self, backends: Mapping[str, Mapping[str, RunningServer]], template_servers: frozenset[ServerKey]
+    ) -> None:
+        """Take the manual states of the servers that the worker had just before the reload that replaces it."""
+        self._newest = ()
+        if self.running is not None:
+            servers = _SeenServers()
+            servers.take(self._standby.marked(replace(self.running, backends=backends)).backends)
+            self._see_manual_states(self.running.pid, servers.out_of_traffic, template_servers)
+
+    def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
+        """Note the servers of each service that are on standby with weight 0, for the next observation."""
+        self._standby.parked = parked
+
+    def forget(self) -> None:
+        """Note that it is not known what HAProxy runs."""
+        self.running = None
+
+    def _see_servers(self, running: Running, template_servers: frozenset[ServerKey]) -> None:
+        self._newest = ()
+        newly_answering = self._servers.take(running.backends)
+        self._see_manual_states(running.pid, self._servers.out_of_traffic, template_servers)
+        self._note_answered(newly_answering)
+        if not self._has_seen:  # a server gets requests after its first check, in the time before this process too
+            self._has_seen = True
+            found = running.without(template_servers).backends.items()
+            self._note_answered(
+                (service, name)
+                for service, servers in found
+                for name, server in servers.items()
+                if server.weight > 0 and not server.is_untried
+            )
+
+    def _see_manual_states(
+        self, pid: int, out: Mapping[ServerKey, RunningServer], template_servers: frozenset[ServerKey]
+    ) -> None:
+        out = {key: server for key, server in out.items() if key not in template_servers}
+        disabled = frozenset(key for key, server in out.items() if server.disabled_in_file)
+        self.manual.see(pid, {key: server.state for key, server in out.items()}, disabled)
+
+    def _note_answered(self, keys: Iterable[ServerKey]) -> None:
+        """Note servers whose check has passed; above the maximum, those noted first are forgotten."""
+        if new := dict.fromkeys(key for key in keys if key not in self.answered):
+            self.answered = with_changes(self.answered, new)
+            if (excess := len(self.answered) - MAX_ANSWERED) > 0:
+                silent = [key for key in self.answered if not self._servers.answers.get(key)]
+                self.answered = with_changes(self.answered, {}, silent[:excess])
+
+
+class _Standby:
+    """Marks the servers whose weight 0 is standby: HAProxy shows them like drained ones."""
+
+    def __init__(self) -> None:
+        self.parked: Mapping[str, Mapping[str, None]] = {}
+        self._last: dict[str, tuple[Mapping[str, None], Mapping[str, RunningServer], Mapping[str, RunningServer]]] = {}
+        """For each service that ever had such servers: the parked ones, what was observed, and the result."""
+
+    def marked(self, running: Running) -> Running:
+        """Return the observation with `standby` set; only servers that have changed are visited."""
+        last, self._last = self._last, {}
+        for service in running.backends.keys() & (self.parked.keys() | last.keys()) if last or self.parked else ():
+            parked, seen = self.parked.get(service, {}), running.backends[service]
+            was_parked, was_seen, result = last.get(service, ({}, {}, {}))
+            names = changed_keys(was_parked, parked) | changed_keys(was_seen, seen)
+            found = {name: _marked(seen[name], is_parked=name in parked) for name in names if name in seen}
+            changes = {name: server for name, server in found.items() if server != result.get(name)}
+            gone = [name for name in names if name in result and name not in seen]
+            self._last[service] = parked, seen, with_changes(result, changes, gone)
+        marked = {service: result for service, (_, _, result) in self._last.items()}
+        return replace(running, backends={**running.backends, **marked}) if marked else running
+
+
+def _marked(server: RunningServer, *, is_parked: bool) -> RunningServer:
+    standby = is_parked and server.weight == 0
+    return server if standby == server.standby else replace(server, standby=standby)
+
+
+class _SeenServers:
+    """The health and the manual states of the servers that HAProxy runs, updated only for servers that have changed."""
+
+    def __init__(self) -> None:
+        self.answers: Mapping[ServerKey, bool] = {}
+        """Whether the health check of a server passes; absent where that is not known."""
+        self.out_of_traffic: Mapping[ServerKey, RunningServer] = {}
+        """The servers that an operator or the text has taken out of the traffic."""
+        self._backends: Mapping[str, Mapping[str, RunningServer]] = {}
+
+    def take(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
+        """Take the observed servers; return those that answer and were not known to answer before."""
+        answers, out, gone, newly_answering = dict[ServerKey, bool](), dict(self.out_of_traffic), [], []
+        for service in self._backends.keys() | backends.keys():
+            before, after = self._backends.get(service, {}), backends.get(service, {})
+            for name in changed_keys(before, after):
+                key, server = (service, name), after.get(name)
+                out.pop(key, None)
+                is_up = None if server is None else answer_of(server)
+                if is_up is None:
+                    gone.append(key)
+                else:
+                    answers[key] = is_up
+                    if is_up and not self.answers.get(key):
+                        newly_answering.append(key)
+                if server is None:
+                    continue
+                if _is_by_hand(server):
+                    out[key] = server
+        self.answers = with_changes(self.answers, answers, gone)
+        self.out_of_traffic, self._backends = out, backends
+        return newly_answering
+
+
+def _is_by_hand(server: RunningServer) -> bool:
+    """Our own drain is weight 0, and our own maintenance has weight 0 too.
+
+    A server that HAProxy has just added is in maintenance with its weight until the next command, its check still off.
+    """
+    if server.state is AdminState.MAINT:
+        return server.has_weight and not (server.check_off and not server.checked)
+    return server.state is AdminState.DRAIN
+
+
+class Membership:
+    """The member table made of all replies, and the penalties of members that come and go. The decider is the owner."""
+
+    def __init__(self, template_servers: Iterable[ServerKey] = ()) -> None:
+        """Start without members."""
+        self.table = EMPTY
+        self.penalties: Penalties = {}
+        self.template_servers = frozenset(template_servers)
+        """The servers of the template's own: no member is behind them, and the loop adds or removes none of them."""
+        self.own_weights: frozenset[str] = frozenset()
+        """The services in which each balancer has weights of its own."""
+        self._taken: Snapshot | None = None
+        self._compared: tuple[Snapshot, Sequence[MemberRecord] | None] | None = None
+        """A reply that is about to be taken, with the records in which it differs from the last one."""
+        self._damped = DampedMembers()
+
+    def address_of(self, raw_name: bytes) -> Address | None:
+        """Return the address of the member with this name, as the agent sends it; None while that is not known."""
+        entry = self.table.entries.get(shown_name(raw_name))
+        return entry.subject.address if entry and isinstance(entry.subject, Member) else None
+
+    def tags_of(self, raw_name: bytes) -> Mapping[str, str]:
+        """Return the tags of the member with this name, as the agent sends it; none while it is not known."""
+        entry = self.table.entries.get(shown_name(raw_name))
+        return entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
+
+    def inherit(self, names: Iterable[str], now: float) -> None:
+        """Add servers that HAProxy already runs and that the agent has not reported."""
+        inherited, known = inherit(names, now), self.table
+        unlisted = inherited.entries.keys() - known.entries.keys()
+        entries = plain(inherited.entries) | plain(known.entries)
+        self.table = Table(entries, known.rules, known.unlisted | unlisted)
+
+    def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
+        """Return how many records `advance` has to look at."""
+        is_same_validation = TagRules.of(services) == self.table.rules
+        if snapshot is None or (snapshot is self._taken and is_same_validation):
+            return 0
+        records = self._changed_records(snapshot) if is_same_validation else None
+        return len(snapshot.records if records is None else records)
+
+    def advance(
+        self,
+        snapshot: Snapshot | None,
+        now: float,
+        limits: DampingLimits,
+        *,
+        served: Container[str],
+        services: Iterable[Service],
+    ) -> tuple[Change, ...]:
+        """Update the table from the agent's newest reply; returns the changes.
+
+        A reply that was taken before changes nothing, except that a member that is `unseen` and no longer `served` is
+        forgotten, and that other service names or `services.tags` have the members validated again.
+        """
+        is_same_validation = TagRules.of(services) == self.table.rules
+        is_old = snapshot is self._taken and is_same_validation
+        if snapshot is None or (is_old and not self._forgets(served)):
+            return ()
+        before, some = self.table, self._changed_records(snapshot)
+        following = None
+        if some is not None and is_same_validation:
+            following = advance_some(before, some, now, served=served)
+        table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
+        self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
+        # Last: after an error before this line, the next turn takes the reply again.
+        self.table, self._taken, self._compared = table, snapshot, None
+        return changes
+
+    def damped_until(self, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return the alive members that are damped, each with the time at which that ends."""
+        return self._damped_members.until(self.penalties, limits, now) if self.penalties else {}
+
+    def strictly_damped_until(self, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return the members that are damped even if no other would serve, each with the time at which that ends."""
+        return self._damped_members.strictly_until(self.penalties, limits, now) if self.penalties else {}
+
+    @property
+    def _damped_members(self) -> DampedMembers:
+        self._damped.follow(self.table)
+        return self._damped
+
+    def take_template_servers(self, keys: Iterable[ServerKey]) -> None:
+        """Take the servers of the template's own."""
+        self.template_servers = frozenset(keys)
+
+    def take_own_weights(self, services: frozenset[str]) -> None:
+        """Take the services in which each balancer has weights of its own."""
+        self.own_weights = services
+
+    def _forgets(self, served: Container[str]) -> bool:
+        table = self.table
+        return any(table.entries[name].status is Status.UNSEEN and name not in served for name in table.unlisted)
+
+    def _changed_records(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
+        """Return the records that may differ from those of the last reply; None if a member is not there any more."""
+        if self._compared is None or self._compared[0] is not snapshot:
+            self._compared = snapshot, self._records_since_last(snapshot)
+        return self._compared[1]
+
+    def _records_since_last(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
+        if self._taken is None:
+            return None
+        before, after = between_common_ends(self._taken.records, snapshot.records)
+        records = snapshot.records[after]
+        gone = {each.name for each in self._taken.records[before]}.difference(each.name for each in records)
+        return None if gone else records
+
+
+UNRESPONSIVE_AFTER_S = 10.0
+"""How long a HAProxy whose master says that it runs may be silent on its runtime socket."""
+
+GONE_AFTER_S = 1.0
+"""How long its runtime socket may be missing."""
+
+IDLE_AFTER_S = 0.5
+"""How long a master may be without a worker. Its last one has ended, and it waits for an old one that does not end."""
+
+_HANGS: Final = "HAProxy runs, but it does not answer on proxy.runtime_socket"
+_SOCKET_LOST: Final = "HAProxy runs, but there is nothing at proxy.runtime_socket: it is made anew"
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """The time for which HAProxy's worker has not answered although its master does.
+
+    `since` is when that began (monotonic seconds); None while the worker answers, or the master does not.
+    `reason` says why only a new worker will answer where the daemon asks: HAProxy listens elsewhere, or its worker
+    hangs or is gone. It is empty at first, since a HAProxy that has just started needs a moment.
+    """
+
+    since: float | None = None
+    reason: str = ""
+
+    @property
+    def has_lost_socket(self) -> bool:
+        """True if the reason is that the file of the runtime socket is gone, or has no listener any more.
+
+        From HAProxy 3.1 on, a new worker puts its own socket in the place before it may fail.
+        """
+        return self.reason == _SOCKET_LOST
+
+    def after(self, processes: Processes | None, now: float, *, is_gone: bool) -> Silence:
+        """Return the silence after one more look without an answer.
+
+        `processes` are those that the master has, None if it does not answer. `is_gone` says that the socket is gone.
+        """
+        if processes is None:
+            return Silence()
+        since = now if self.since is None else self.since
+        if not processes.workers:
+            return Silence(since, _HANGS if now >= since + IDLE_AFTER_S else "")
+        patience_s, reason = (GONE_AFTER_S, _SOCKET_LOST) if is_gone else (UNRESPONSIVE_AFTER_S, _HANGS)
+        return Silence(since, reason if now >= since + patience_s else "")

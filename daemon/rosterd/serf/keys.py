@@ -1,0 +1,310 @@
+"""Gossip keys: the agent's keyring file, and rotation across the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import os
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from rosterd.errors import KeysError, SerfUnreachable
+from rosterd.escaping import escaped
+from rosterd.serf.node_names import Node, nodes_of
+from rosterd.serf.rpc import record_of, serf_errors
+from rosterd.system.files import decoded, parse_json, read_regular, replace_file
+from serf_rpc import Agent, AgentUnreachable, KeyReport, KeysRefused, QueryAck, connect
+
+# The file in which this machine's agent keeps the gossip keys (Serf's `keyring_file`), and the next key beside it.
+#
+# The agent alone writes its file, each time that the keys are changed. The next key is on the disk before any member
+# gets
+# it, so that a rotation that was interrupted continues with the same key.
+
+KEY_BYTES: Final = 32
+_SHOWN_DIGITS: Final = 8
+_MAX_BYTES: Final = 1_024
+
+
+def digest_of(key: str) -> str:
+    """Return a short digest, by which people compare keys without seeing them."""
+    return hashlib.sha256(key.encode()).hexdigest()[:_SHOWN_DIGITS]
+
+
+def _is_key(text: bytes) -> bool:
+    try:
+        return len(base64.b64decode(text, validate=True)) == KEY_BYTES
+    except ValueError:  # binascii.Error is one too
+        return False
+
+
+class Keyring:
+    """The keyring of this machine's agent."""
+
+    def __init__(self, path: Path) -> None:
+        """Name the file; it is not read yet."""
+        self._path = path
+        self._next = path.with_name(f"{path.name}.next")
+
+    def read(self) -> tuple[str, ...]:
+        """Return the keys, the one in use first.
+
+        Raises:
+            KeysError: the file is absent, may not be read, or is no keyring.
+        """
+        with self._errors(self._path):
+            content = read_regular(self._path)
+        try:
+            found = parse_json(decoded(content))
+        except ValueError:
+            found = None
+        if not isinstance(found, list) or not found or not all(isinstance(key, str) for key in found):
+            raise KeysError(f"{self._path} is no keyring of a Serf agent")
+        return tuple(found)
+
+    def next_key(self) -> str | None:
+        """Return the new key of a rotation that has begun and not ended; None if there is none.
+
+        Raises:
+            KeysError: the file may not be read, or is a link.
+        """
+        with self._errors(self._next):
+            try:
+                # The agent's user owns the directory. A link there could name a file of root's, which all members get.
+                descriptor = os.open(self._next, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+            except FileNotFoundError:
+                return None
+            with os.fdopen(descriptor, "rb") as file:
+                content = file.read(_MAX_BYTES).strip()
+        return content.decode("ascii") if _is_key(content) else None
+
+    def make_next_key(self) -> str:
+        """Make a new key, save it, and return it."""
+        key = base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
+        with self._errors(self._next):
+            replace_file(self._next, f"{key}\n".encode())
+        return key
+
+    def remove_next_key(self) -> None:
+        """Remove the saved new key at the end of a rotation: the agent's own file has it."""
+        with self._errors(self._next):
+            self._next.unlink(missing_ok=True)
+
+    def __str__(self) -> str:
+        return str(self._path)
+
+    @contextmanager
+    def _errors(self, path: Path) -> Iterator[None]:
+        try:
+            yield
+        except PermissionError:
+            raise KeysError(f"{path} is for root and the agent: run this as root") from None
+        except FileNotFoundError:
+            raise KeysError(
+                f"{path} does not exist: run this on a balancer that `rosterd init` has made, or name the agent's "
+                "`keyring_file` with --keyring"
+            ) from None
+        except OSError as error:
+            raise KeysError(f"{path}: {error.strerror or error}") from error
+
+
+# Replaces the gossip key on all members, and lists the keys that they have.
+#
+# Rules:
+#
+# - There are three steps: all members accept the new key, all use it, all remove the old one. A step begins when every
+#   alive member has completed the one before it. Until the last step a member accepts both keys, so neither an
+#   interruption nor a member that hangs cuts off a member.
+# - Each step may be repeated, so a rotation that was interrupted begins again at the first one, with the same new key.
+# A
+#   rotation is interrupted as long as members have the new key and another one.
+# - Only keys that were there at the start are removed.
+# - Serf counts only the members that it holds for alive, so a command succeeds once a member that hangs is declared
+#   failed. The member table is therefore read after each command, and a failed node stops the rotation.
+# - A node that has left, or that the operator excludes, keeps the old key and cannot come back by itself: the caller
+# gets
+#   its name.
+# - Serf reports how many members answered, and not which: a query that each agent acknowledges finds the others.
+
+PING: Final = "_serf_ping"
+"""A query that every Serf agent acknowledges."""
+
+PING_WITHIN_S: Final = 2.0
+RETRY_S: Final = 0.5
+"""Delay before a command is repeated: gossip may miss a member once."""
+
+_NOT_ENCRYPTED: Final = "encryption not enabled"
+
+
+@dataclass(frozen=True, slots=True)
+class KeyTable:
+    """The gossip keys of the cluster, each with the number of members that have it; `away` names absent members."""
+
+    keys: Mapping[str, int]
+    members: int
+    away: tuple[str, ...]
+
+    @property
+    def is_settled(self) -> bool:
+        """True if there is one key, and all members have it."""
+        return list(self.keys.values()) == [self.members]
+
+
+Progress = Callable[[str], None]
+Command = Callable[[str], Awaitable[KeyReport]]
+
+
+@asynccontextmanager
+async def key_rotation(
+    address: tuple[str, int], auth_key: str | None, within_s: float, without: Collection[str] = ()
+) -> AsyncIterator[KeyRotation]:
+    """Connect to the agent whose RPC is at `address`; its members have `within_s` seconds for each step.
+
+    `without` names failed nodes that a rotation may cut off.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the local agent fails, also within the context.
+    """
+    with serf_errors():
+        async with AsyncExitStack() as stack:
+            try:
+                agent = await stack.enter_async_context(connect(address, auth_key=auth_key))
+            except AgentUnreachable as error:
+                where = f"{address[0]} port {address[1]}"
+                raise SerfUnreachable(f"{where}: {error}; is the agent up, and is serf.rpc_address right?") from error
+            yield KeyRotation(agent, within_s, without)
+
+
+class KeyRotation:
+    """Commands about keys to all members, by way of one agent."""
+
+    def __init__(self, agent: Agent, within_s: float, without: Collection[str]) -> None:
+        self._without = without
+        self._agent = agent
+        self._within_s = within_s
+
+    async def table(self) -> KeyTable:
+        """Return the keys of all members.
+
+        Raises:
+            KeysError: a member does not answer, or gossip is not encrypted.
+        """
+        report = await self._complete(lambda _: self._agent.list_keys(), "")
+        return KeyTable(report.keys, report.nodes, away(await self._nodes()))
+
+    async def require_no_failed_node(self) -> None:
+        """Raise KeysError for failed nodes: they may only hang, and could not come back after a rotation."""
+        if names := failed(await self._nodes(), self._without):
+            options = " ".join(f"--without {name}" for name in names)
+            raise KeysError(
+                f"no answer from {', '.join(names)}, which a new key would cut off: repair the agent or its network, "
+                f"or go on with {options}"
+            )
+
+    async def rotate(self, keyring: Keyring, progress: Progress) -> None:
+        """Replace the key of all members; `progress` gets a line for each step that is done.
+
+        Raises:
+            KeysError: a member did not complete a step; the next call continues.
+        """
+        in_use = keyring.read()[0]
+        old = (await self.table()).keys
+        await self.require_no_failed_node()
+        if in_use not in old:
+            raise KeysError(f"the agent here does not use the keys in {keyring}: start it with this `keyring_file`")
+        new = pending_key(keyring.next_key(), old)
+        progress("a rotation that was interrupted continues" if new else "a new key is made")
+        new = new or keyring.make_next_key()
+        try:
+            await self._replace(new, sorted(old.keys() - {new}), keyring, progress)
+        except KeysError as error:
+            raise KeysError(
+                f"{error}\nthe rotation is not complete; members that answer stay connected. Run `rosterd keys rotate` "
+                "again to continue"
+            ) from error
+        keyring.remove_next_key()
+
+    async def _replace(self, new: str, old: Iterable[str], keyring: Keyring, progress: Progress) -> None:
+        install, use, remove = self._agent.install_key, self._agent.use_key, self._agent.remove_key
+        report = await self._step(install, new)
+        progress(f"the new key {digest_of(new)} is accepted by {_members(report)}")
+        if new not in keyring.read():
+            raise KeysError(f"the agent here does not keep its keys in {keyring}: start it with this `keyring_file`")
+        # A member that has joined since then has only the old key.
+        report = await self._step(use, new, before=install)
+        progress(f"it is used by {_members(report)}")
+        for key in old:
+            report = await self._step(remove, key)
+            progress(f"the old key {digest_of(key)} is removed from {_members(report)}")
+
+    async def _step(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
+        report = await self._complete(command, key, before)
+        await self.require_no_failed_node()
+        return report
+
+    async def _complete(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
+        """Repeat a command until every member has carried it out, or the time is over."""
+        loop = asyncio.get_running_loop()
+        give_up_at = loop.time() + self._within_s
+        while True:
+            try:
+                if before is not None:
+                    await before(key)
+                return await command(key)
+            except KeysRefused as refused:
+                if any(_NOT_ENCRYPTED in words for words in refused.report.messages.values()):
+                    raise KeysError("the cluster has no key: its gossip is not encrypted") from refused
+                if loop.time() >= give_up_at:
+                    raise KeysError("\n".join(await self._problems(refused.report))) from refused
+            await asyncio.sleep(RETRY_S)
+
+    async def _problems(self, report: KeyReport) -> list[str]:
+        """Return a line for each member that refused, and one for those that did not answer."""
+        nodes = await self._nodes()
+        names = {node.name: str(node) for node in nodes}
+        problems = [f"{names.get(name, escaped(name))}: {escaped(words)}" for name, words in report.messages.items()]
+        if silent := report.nodes - report.responses:
+            found = ", ".join(await self._silent(nodes)) or "a response was lost; try again"
+            problems.append(f"{silent} of {report.nodes} members did not answer: {found}")
+        return problems
+
+    async def _silent(self, nodes: Collection[Node]) -> list[str]:
+        """Return the alive members that do not acknowledge a query, and the nodes that have failed."""
+        silent = {node.name: str(node) for node in nodes if node.is_alive}
+        async for record in self._agent.query(PING, within=PING_WITHIN_S):
+            if isinstance(record, QueryAck):
+                silent.pop(record.sender, None)
+        return [*silent.values(), *failed(nodes, self._without)]
+
+    async def _nodes(self) -> tuple[Node, ...]:
+        return nodes_of(map(record_of, await self._agent.members()))
+
+
+def pending_key(saved: str | None, keys: Mapping[str, int]) -> str | None:
+    """Return the new key of a rotation that was interrupted; None if there is nothing to continue.
+
+    A key that no member has was never sent, or another balancer has replaced it since. One that is the only key has
+    replaced the others: the next rotation has to make another one.
+    """
+    return saved if saved in keys and len(keys) > 1 else None
+
+
+def away(nodes: Iterable[Node]) -> tuple[str, ...]:
+    """Return the names, as people know them, of nodes that have no alive member: each start makes a new member."""
+    alive = {node.node for node in nodes if node.is_alive}
+    return tuple(dict.fromkeys(node.node for node in nodes if node.node not in alive))
+
+
+def failed(nodes: Collection[Node], without: Collection[str]) -> tuple[str, ...]:
+    """Return the nodes that are away and have not left, except those in `without`."""
+    silent = {node.node for node in nodes if node.status == "failed" and not {node.node, node.name} & {*without}}
+    return tuple(name for name in away(nodes) if name in silent)
+
+
+def _members(report: KeyReport) -> str:
+    return f"{report.nodes} member{'s' * (report.nodes != 1)}"

@@ -1,0 +1,191 @@
+"""Single calls to the Serf agent, with its values and errors converted to rosterd's."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Final
+
+import serf_rpc
+from rosterd.errors import SerfAuthRefused, SerfError, SerfOutOfStep, SerfRefused, SerfUnreachable
+from rosterd.members.table import ROLE
+from rosterd.model import MemberRecord, Snapshot
+from rosterd.model.layered import between_common_ends
+from serf_rpc import Deadlines, QueryAnswer, connect
+from serf_rpc.session import MemberList
+from serf_rpc.values import Member
+
+
+@contextmanager
+def serf_errors() -> Iterator[None]:
+    """Convert an error of the Serf client in this context to the matching error of rosterd."""
+    try:
+        yield
+    except serf_rpc.SerfRpcError as error:
+        raise serf_error(error) from error
+
+
+def serf_error(error: serf_rpc.SerfRpcError) -> SerfError:
+    """Return the error of rosterd that matches an error of the Serf client."""
+    match error:
+        case serf_rpc.AuthRequired():
+            return SerfAuthRefused("an auth key is wanted; set serf.auth_key_file or serf.auth_key")
+        case serf_rpc.AuthRefused():
+            return SerfAuthRefused(f"the auth key (serf.auth_key, serf.auth_key_file) was refused: {error.reason}")
+        case serf_rpc.CommandRefused():
+            return SerfRefused(str(error))
+        case serf_rpc.AgentUnreachable():
+            return SerfUnreachable(str(error))
+        case _:
+            return SerfOutOfStep(str(error))
+
+
+def record_of(member: Member) -> MemberRecord:
+    """Return the record for a member of the Serf client."""
+    return MemberRecord(member.raw_name, member.raw_address, member.port, member.raw_tags, member.raw_status)
+
+
+def _kept(old: MemberRecord | None, new: MemberRecord) -> MemberRecord:
+    """Return the old record if the new one says the same."""
+    return old if old is not None and old == new else new
+
+
+class Snapshots:
+    """Makes snapshots. A member that has not changed keeps its record, so that snapshots are compared fast."""
+
+    def __init__(self) -> None:
+        """Start without records."""
+        self._members: tuple[Member, ...] = ()
+        self._records: tuple[MemberRecord, ...] = ()
+
+    def of(self, table: MemberList) -> Snapshot:
+        """Return the snapshot for a table of the Serf client."""
+        before, after = between_common_ends(self._members, table.members)
+        known = {each.name: each for each in self._records[before]}
+        changed = (_kept(known.get(member.raw_name), record_of(member)) for member in table.members[after])
+        self._records = (*self._records[: before.start], *changed, *self._records[before.stop :])
+        self._members = table.members
+        stats = table.stats
+        return Snapshot(self._records, stats.health_score, stats.raw_agent, stats.encrypted)
+
+
+# Single calls to the agent, apart from the subscription.
+#
+# The agent processes the requests of one connection one after the other, so each call has its own connection and does
+# not
+# delay the subscription.
+
+CALLER_DECIDES: Final = Deadlines(reply_s=math.inf, join_s=math.inf)
+"""No deadline of the client's own: one `asyncio.timeout` bounds the connection, the handshake and the call together."""
+
+BALANCERS: Final[Mapping[str, str]] = {"role": ROLE}
+"""The tag of the members that get a query for balancers."""
+
+
+async def join(address: tuple[str, int], auth_key: str | None, endpoint: str, within: float) -> int:
+    """Have the agent whose RPC is at `address` join `endpoint` (host:port); return how many nodes it reached.
+
+    This takes seconds if the node does not answer.
+
+    Raises:
+        SerfUnreachable: the agent does not answer `within` these seconds, or closes the connection.
+        SerfAuthRefused: the agent requires another key.
+        SerfRefused: no node could be reached at `endpoint`; the text is the agent's.
+        SerfOutOfStep: the agent sent an unexpected reply.
+    """
+    try:
+        with serf_errors():
+            async with asyncio.timeout(within), connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
+                return await agent.join([endpoint])
+    except TimeoutError:
+        raise SerfUnreachable(f"no answer to `join` within {within:g} s") from None
+
+
+async def gossip_encryption(address: tuple[str, int], auth_key: str | None) -> bool | None:
+    """Ask the agent whose RPC is at `address` whether gossip is encrypted; None if it does not report that.
+
+    There is no timeout; the caller has to set one.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the call failed.
+    """
+    with serf_errors():
+        async with connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
+            return (await agent.stats()).encrypted
+
+
+async def members(address: tuple[str, int], auth_key: str | None) -> tuple[MemberRecord, ...]:
+    """Return the member table of the agent whose RPC is at `address`.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the agent did not answer with it.
+    """
+    with serf_errors():
+        async with connect(address, auth_key=auth_key) as agent:
+            return tuple(map(record_of, await agent.members()))
+
+
+async def send_event(
+    address: tuple[str, int], auth_key: str | None, name: str, payload: Callable[[str], bytes]
+) -> None:
+    """Send a user event to all members; `payload` returns its content for the name of the agent's own member.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the event was not sent.
+    """
+    with serf_errors():
+        async with connect(address, auth_key=auth_key) as agent:
+            own = (await agent.stats()).agent
+            await agent.send_event(name, payload(own))
+
+
+async def ask_balancers(
+    address: tuple[str, int], auth_key: str | None, query: str, payload: bytes, names: Collection[str], within: float
+) -> Mapping[str, bytes]:
+    """Send a query to the balancers with these Serf names; return the answer of each that answers `within` seconds.
+
+    This takes no longer than the slowest of them needs. The first answer of a name counts.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the agent was not asked.
+    """
+    answers: dict[str, bytes] = {}
+    with serf_errors(), contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(2 * within), connect(address, auth_key=auth_key) as agent:
+            async for record in agent.query(query, payload, within=within, tags=BALANCERS):
+                if isinstance(record, QueryAnswer) and record.sender in names:
+                    answers.setdefault(record.sender, record.payload)
+                if len(answers) == len(names):
+                    break
+    return answers
+
+
+WITHIN_S: Final = 10.0
+
+
+async def round_trips(address: tuple[str, int], auth_key: str | None, names: Iterable[str]) -> Mapping[str, float]:
+    """Return the times in seconds from the agent whose RPC is at `address`, without members that it has not probed.
+
+    An agent with `disable_coordinates` knows none.
+
+    Raises:
+        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the call failed.
+    """
+    found = dict[str, float]()
+    try:
+        with serf_errors():
+            async with (
+                asyncio.timeout(WITHIN_S),
+                connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent,
+            ):
+                here = await agent.get_coordinate((await agent.stats()).agent)
+                for name in names if here else ():
+                    if here and (there := await agent.get_coordinate(name)):
+                        with suppress(ValueError):  # a member may claim any coordinate, also one of other dimensions
+                            found[name] = here.distance_to(there)
+    except TimeoutError:
+        raise SerfUnreachable(f"no answer to `get-coordinate` within {WITHIN_S:g} s") from None
+    return {name: time for name, time in found.items() if math.isfinite(time)}

@@ -1,0 +1,310 @@
+"""Keeps the cluster whole: rejoins missing seeds, and has the agent exchange member lists."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import socket
+from collections.abc import Iterable
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from rosterd.errors import SerfError
+from rosterd.model import Address, Endpoint, MemberRecord, Snapshot
+from rosterd.serf.rpc import join
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable
+
+log = structlog.get_logger(__name__)
+
+# Gossip endpoints, and the seeds that are missing from the cluster. Pure: `seed_joiner` resolves names and joins.
+#
+# A seed is a host with a gossip port, from the settings. It resolves to endpoints; an endpoint is missing if no alive
+# member gossips there. The local agent is a member too, so a seed that names its own node is never missing.
+
+DEFAULT_GOSSIP_PORT: Final = 7946
+
+_ALIVE: Final = b"alive"
+_MAPPED: Final = IPv6Address("::ffff:0:0").packed[:12]
+"""The first bytes of an IPv4 address in the form of an IPv6 one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Seed:
+    """A node that the cluster should contain: a host name or address, and a gossip port."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def address(self) -> Address | None:
+        """The host as an address, None if it is a name."""
+        try:
+            return ip_address(self.host)
+        except ValueError:
+            return None
+
+
+def parse_seed(text: str) -> Seed:
+    """Read `host`, `host:port`, `[v6]`, `[v6]:port` or a bare IPv6 address; the default port is 7946.
+
+    Raises:
+        ValueError: the text is none of these; the message names the error.
+    """
+    host, port = _split(text.strip())
+    if not host or any(letter.isspace() or letter in "[]/," for letter in host):
+        raise ValueError(f"{text!r} is not a host, host:port or [IPv6]:port")
+    if not (port.isascii() and port.isdigit() and 0 < int(port[:6]) < 65_536):
+        raise ValueError(f"{text!r}: the port must be 1 to 65535")
+    return Seed(host, int(port))
+
+
+def _split(text: str) -> tuple[str, str]:
+    default = str(DEFAULT_GOSSIP_PORT)
+    if text.startswith("["):
+        host, closing, rest = text[1:].partition("]")
+        if not closing or not _is_v6(host) or (rest and not rest.startswith(":")):
+            return "", default
+        return host, rest[1:] if rest else default
+    if text.count(":") > 1:
+        return (text if _is_v6(text) else ""), default
+    host, colon, port = text.partition(":")
+    return host, port if colon else default
+
+
+def _is_v6(text: str) -> bool:
+    try:
+        return isinstance(ip_address(text), IPv6Address)
+    except ValueError:
+        return False
+
+
+def text_of(endpoint: Endpoint) -> str:
+    """Return the endpoint as an argument of `join`: host:port, an IPv6 address in brackets."""
+    address, port = endpoint
+    return str(Seed(str(address), port))
+
+
+def others(snapshot: Snapshot) -> tuple[MemberRecord, ...]:
+    """Return the alive members except the local agent itself."""
+    return tuple(record for record in snapshot.records if record.status == _ALIVE and record.name != snapshot.agent)
+
+
+def endpoint_of(record: MemberRecord) -> Endpoint | None:
+    """Return where a member gossips; None if its address is invalid."""
+    address = _address(record.address)
+    return None if address is None else (address, record.port)
+
+
+def missing(wanted: Iterable[Endpoint], snapshot: Snapshot) -> tuple[Endpoint, ...]:
+    """Return the wanted endpoints at which no alive member gossips, each once, in the given order.
+
+    Addresses are compared as the agent sends them: to read those of ten thousand members takes a quarter of a second.
+    """
+    present = {(record.address, record.port) for record in snapshot.records if record.status == _ALIVE}
+    return tuple(
+        endpoint
+        for endpoint in dict.fromkeys(wanted)
+        if not any((each, endpoint[1]) in present for each in _sent_as(endpoint))
+    )
+
+
+def _sent_as(endpoint: Endpoint) -> tuple[bytes, ...]:
+    """Return the bytes that an agent may send for the address: IPv4 ones have four or sixteen."""
+    address = endpoint[0]
+    mapped = (_MAPPED + address.packed,) if address.version == 4 else ()
+    return address.packed, *mapped
+
+
+def _address(packed: bytes) -> Address | None:
+    if len(packed) == 4:
+        return IPv4Address(packed)
+    if len(packed) != 16:
+        return None
+    address = IPv6Address(packed)
+    return address.ipv4_mapped or address
+
+
+# Keeps the cluster whole: regularly searches for missing seeds, and has the agent join them.
+#
+# A start in the wrong order, a seed that was down, or a network partition can leave two halves that do not know each
+# other. Rules:
+#
+# - Names are resolved each time, because a seed may move, and a name may have many addresses. A name whose resolver
+# does
+#   not answer delays no other seed.
+# - A few joins run at a time, and each first checks that its seed is still missing: the first success often brings in
+# the
+#   other seeds.
+# - The outcome for a seed is logged when it differs from the last one.
+
+AT_ONCE: Final = 4
+"""Maximum number of concurrent joins: one dead seed must not delay the others, and a hundred joins would be a burst."""
+
+SNAPSHOT_POLL_S: Final = 0.1
+"""Interval of the check for the first snapshot."""
+
+
+class SeedJoiner:
+    """Joins the seeds that the table lacks, through the agent whose RPC is at `address`.
+
+    `interval` is the time between two searches in seconds, `join_timeout` the timeout of one join in seconds, and of
+    resolving a name before it. `latest` returns the newest snapshot, None before the first; without a snapshot no seed
+    is joined.
+    """
+
+    def __init__(
+        self,
+        *,
+        address: tuple[str, int],
+        auth_key: str | None,
+        seeds: tuple[Seed, ...],
+        interval: float,
+        join_timeout: float,
+        latest: Callable[[], Snapshot | None],
+    ) -> None:
+        self._address = address
+        self._auth_key = auth_key
+        self._seeds = seeds
+        self._interval = interval
+        self._join_timeout = join_timeout
+        self._latest = latest
+        self._said: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Search until cancelled; return at once if there are no seeds. A failure is logged and retried."""
+        while self._seeds:
+            if self._latest() is None:
+                await asyncio.sleep(min(SNAPSHOT_POLL_S, self._interval))
+                continue
+            await self._join_missing()
+            await asyncio.sleep(self._interval)
+
+    async def _join_missing(self) -> None:
+        at_once, begun = asyncio.Semaphore(AT_ONCE), set[Endpoint]()
+        async with asyncio.TaskGroup() as group:
+            lookups = [group.create_task(self._resolve(seed)) for seed in self._seeds]
+            for resolved in asyncio.as_completed(lookups):
+                endpoints = [endpoint for endpoint in dict.fromkeys(await resolved) if endpoint not in begun]
+                begun.update(endpoints)
+                absent = self._missing(endpoints)
+                for endpoint in set(endpoints) - set(absent):
+                    self._said.pop(text_of(endpoint), None)  # log it again if it goes missing later
+                for endpoint in absent:
+                    group.create_task(self._join_if_missing(endpoint, at_once))
+
+    def _missing(self, wanted: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
+        snapshot = self._latest()
+        return () if snapshot is None else missing(wanted, snapshot)
+
+    async def _resolve(self, seed: Seed) -> tuple[Endpoint, ...]:
+        if seed.address is not None:
+            return ((seed.address, seed.port),)
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(self._join_timeout):
+                found = await loop.getaddrinfo(seed.host, seed.port, type=socket.SOCK_STREAM)
+        except TimeoutError:
+            self._say_unresolved(seed, f"no answer within {self._join_timeout:g} s")
+            return ()
+        except (OSError, UnicodeError) as error:  # a label that is too long is a UnicodeError
+            self._say_unresolved(seed, str(error))
+            return ()
+        self._said.pop(str(seed), None)
+        # A scope such as %eth0 has a meaning on this machine only.
+        return tuple((ip_address(str(where[0]).partition("%")[0]), seed.port) for *_, where in found)
+
+    async def _join_if_missing(self, endpoint: Endpoint, at_once: asyncio.Semaphore) -> None:
+        async with at_once:
+            if self._missing((endpoint,)):
+                await self._join(text_of(endpoint))
+
+    async def _join(self, endpoint: str) -> None:
+        try:
+            await join(self._address, self._auth_key, endpoint, self._join_timeout)
+        except SerfError as error:
+            if self._is_news(endpoint, "refused"):
+                log.warning("seed.join_failed", seed=endpoint, reason=str(error))
+            return
+        if self._is_news(endpoint, "joined"):
+            log.info("seed.joined", seed=endpoint)
+
+    def _say_unresolved(self, seed: Seed, reason: str) -> None:
+        if self._is_news(str(seed), "unresolved"):
+            log.warning("seed.unresolved", seed=str(seed), reason=reason)
+
+    def _is_news(self, name: str, outcome: str) -> bool:
+        before = self._said.get(name)
+        self._said[name] = outcome
+        return before != outcome
+
+
+# Has the agent compare its whole member table with that of another member at intervals, for what gossip lost.
+#
+# Gossip sends each change to a few random members, a few times. In a small cluster a member may be missed: of scale-ups
+# from three to nine agents one in sixty left an agent without new members until its own next comparison, up to 30 s
+# later, and Serf has no setting for that. A join with a node that is a member already is such a comparison, in both
+# directions and over TCP. Rules:
+#
+# - One alive member at a time, chosen at random.
+# - The larger the cluster, the longer the interval, as in the agent itself: a table costs more, and gossip loses less.
+# - A refusal is logged at debug level only: gossip finds out whether that member is well.
+
+FULL_PACE_MEMBERS: Final = 32
+"""Up to this many members the interval is that of the settings."""
+
+
+def pause_s(interval: float, members: int) -> float:
+    """Return the seconds until the next comparison: the interval, and once more for each doubling above 32 members."""
+    doublings = math.ceil(math.log2(max(members, FULL_PACE_MEMBERS) / FULL_PACE_MEMBERS))
+    return interval * (1 + doublings)
+
+
+class AntiEntropy:
+    """Has the agent whose RPC is at `address` compare tables, every `interval` seconds in a small cluster.
+
+    `timeout` (seconds) bounds one comparison. `latest` returns the newest snapshot, None before the first.
+    """
+
+    def __init__(
+        self,
+        *,
+        address: tuple[str, int],
+        auth_key: str | None,
+        interval: float,
+        timeout: float,
+        latest: Callable[[], Snapshot | None],
+        rng: random.Random,
+    ) -> None:
+        self._address = address
+        self._auth_key = auth_key
+        self._interval = interval
+        self._timeout = timeout
+        self._latest = latest
+        self._rng = rng
+
+    async def run(self) -> None:
+        """Compare until cancelled. After a failure the next comparison chooses a member anew."""
+        while True:
+            await asyncio.sleep(pause_s(self._interval, len(self._others())))
+            members = self._others()  # as they are now, after the pause
+            if members and (endpoint := endpoint_of(self._rng.choice(members))):
+                await self._compare(text_of(endpoint))
+
+    def _others(self) -> tuple[MemberRecord, ...]:
+        snapshot = self._latest()
+        return others(snapshot) if snapshot is not None else ()
+
+    async def _compare(self, endpoint: str) -> None:
+        try:
+            await join(self._address, self._auth_key, endpoint, self._timeout)
+        except SerfError as error:
+            log.debug("anti_entropy.failed", member=endpoint, reason=str(error))

@@ -1,0 +1,216 @@
+"""The settings as a whole: rules between sections, derived values, and the comparison of two versions."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Annotated, Final, Self
+
+from pydantic import BaseModel, model_validator
+
+from rosterd.model import Endpoint
+from rosterd.settings.sections import (
+    AdminSettings,
+    LogSettings,
+    PolicySettings,
+    ProxySettings,
+    ReloadSettings,
+    SerfSettings,
+    TlsSettings,
+)
+from rosterd.settings.services import LIVENESS_STATUS, PATH_STATUS, SHARE_SETTINGS, CheckSettings, ServiceSettings
+from rosterd.settings.values import FewServices, Section, bind_endpoints
+
+
+class Settings(Section):
+    """Everything."""
+
+    serf: SerfSettings = SerfSettings()
+    proxy: ProxySettings = ProxySettings()
+    tls: TlsSettings = TlsSettings()
+    reload: ReloadSettings = ReloadSettings()
+    policy: PolicySettings = PolicySettings()
+    admin: AdminSettings = AdminSettings()
+    log: LogSettings = LogSettings()
+    services: Annotated[tuple[ServiceSettings, ...], FewServices] = (ServiceSettings(name="nodes"),)
+
+    @property
+    def client_binds(self) -> str:
+        """The addresses that accept the clients of HTTP services, separated by commas."""
+        return f"{self.proxy.http_bind},{self.tls.bind}" if self.tls.is_on else self.proxy.http_bind
+
+    def binds(self) -> tuple[Endpoint, ...]:
+        """Return the endpoints on which the balancer listens; 0.0.0.0 and :: stand for all of its addresses."""
+        return tuple(endpoint for _, text in self._binds() for endpoint in bind_endpoints(text))
+
+    def _binds(self) -> Iterator[tuple[str, str]]:
+        """Yield the keys of all listening addresses of HAProxy and the daemon, with their values."""
+        yield "proxy.http_bind", self.proxy.http_bind
+        yield "tls.bind", self.tls.bind if self.tls.is_on else ""
+        yield "proxy.stats_bind", self.proxy.stats_bind
+        yield "proxy.runtime_bind", self.proxy.runtime_bind or ""
+        yield "admin.listen", self.admin.listen
+        for number, service in enumerate(self.services):
+            yield f"services[{number}].bind", service.bind or ""
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        problems = (*(f"services: {problem}" for problem in self._problems_between_services()), *self._shared_ports())
+        if problems:
+            raise ValueError("; ".join(problems))
+        return self
+
+    def _problems_between_services(self) -> Iterator[str]:
+        if not self.services:
+            yield "there is none"
+        if twice := _repeated(service.name for service in self.services):
+            yield f"the name {', '.join(twice)} is given twice"
+        if shared := _repeated(host.lower() for service in self.services for host in service.hosts):
+            yield f"the host {', '.join(shared)} is given twice"
+        over_http = [service for service in self.services if service.mode == "http"]
+        if unreachable := [service.name for service in over_http[1:] if not service.hosts]:
+            yield f"{', '.join(unreachable)} has no hosts, and only the first HTTP service may have none"
+        for each in (each for each in self.services if each.wait_for_server_s):
+            if (self.proxy.retries if each.retries is None else each.retries) == 0:
+                yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
+        if self.proxy.apply_mode == "reload" and (live := [each.name for each in self.services if each.is_adjusted]):
+            yield f"{', '.join(live)} has {SHARE_SETTINGS}: they need proxy.apply_mode to be runtime"
+
+    def _shared_ports(self) -> Iterator[str]:
+        """Yield a problem for each port of two keys: HAProxy would bind both, and clients reach either by chance."""
+        owners: dict[Endpoint, str] = {}
+        for key, text in self._binds():
+            others: dict[str, int] = {}
+            for at in bind_endpoints(text):
+                others.setdefault(owners.setdefault(at, key), at[1])
+            yield from (f"{key}: port {port} is {other}'s" for other, port in others.items() if other != key)
+
+
+def _repeated(words: Iterable[str]) -> list[str]:
+    return sorted(word for word, times in Counter(words).items() if times > 1)
+
+
+REPLAYS: Final = 1
+"""HAProxy has one budget for failed connections and for replays, and a replay can crash the next server too."""
+
+RETRIES_BEFORE_WAIT: Final = 3
+"""A deploy may stop several servers at once, and a request waits only after it has found all of them down."""
+
+RECONNECTS: Final = 30
+"""A failed connection harms no server. Three take a server out, so ten servers may fail at once."""
+
+TCP_TIMEOUT_S: Final = 1.0
+"""A wrong response to a TCP check fails only by the timeout: HAProxy waits for more."""
+
+
+def effective_service(service: ServiceSettings, proxy: ProxySettings) -> ServiceSettings:
+    """Return the service with a value for each key that it inherits or derives."""
+    retry_on = "none" if service.mode == "tcp" else service.retry_on or proxy.retry_on
+    inherited = effective_retries(proxy, retry_on, RETRIES_BEFORE_WAIT if service.wait_for_server_s else REPLAYS)
+    retries = inherited if service.retries is None else service.retries
+    check = effective_check(service, proxy.server_timeout_s)
+    return service.model_copy(update={"retry_on": retry_on, "retries": retries, "check": check})
+
+
+def effective_retries(proxy: ProxySettings, retry_on: str, replays: int = REPLAYS) -> int:
+    """Return the retries of a service that sets none."""
+    if proxy.retries is not None:
+        return proxy.retries
+    return RECONNECTS if retry_on == "none" else replays
+
+
+def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckSettings:
+    """Return the service's check with a value for each key that is derived."""
+    check = service.check
+    names = sorted(service.hosts, key=lambda name: "*" in name)
+    # A configured path that passes without a Host header might not pass with one that is made up.
+    host = check.host or (names[0].lower().replace("*", "www") if names else None if check.path else "localhost")
+    values = {
+        "path": check.path or "/",
+        "host": host,
+        "status": check.status or (PATH_STATUS if check.path else LIVENESS_STATUS),
+        "timeout_s": check.timeout_s or (TCP_TIMEOUT_S if service.mode == "tcp" else server_timeout_s),
+    }
+    return check.model_copy(update=values)
+
+
+# How long an old worker of HAProxy may finish the requests of each service.
+#
+# HAProxy has one limit for a whole worker (`hard-stop-after`): the longest time of all services. The daemon closes the
+# requests of the others when their time is over.
+
+
+def max_hard_stop_s(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> float:
+    """Return how long an old worker may live."""
+    return max((proxy.hard_stop_after_s, *(_stop_s(proxy, each) for each in services)))
+
+
+def earlier_stops(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> Mapping[str, float]:
+    """Return the time of each service whose requests end before their worker does."""
+    services = tuple(services)
+    longest = max_hard_stop_s(proxy, services)
+    stops = {each.name: _stop_s(proxy, each) for each in services}
+    return {service: stop for service, stop in stops.items() if stop < longest}
+
+
+def _stop_s(proxy: ProxySettings, service: ServiceSettings) -> float:
+    return (service.hard_stop_after_s or proxy.hard_stop_after_s) + service.wait_for_server_s
+
+
+# Compares old settings with new ones.
+#
+# A change of the keys in `NEEDS_RESTART` takes effect at the next start; that of any other key within a moment.
+
+NEEDS_RESTART = frozenset(
+    {
+        "serf",
+        "admin",
+        "log",
+        "proxy.binary",
+        "proxy.config_file",
+        "proxy.template_file",
+        "proxy.state_dir",
+        "proxy.master_socket",
+        "proxy.runtime_bind",
+        "proxy.runtime_socket",
+        "proxy.socket_timeout_s",
+        "proxy.validate_timeout_s",
+        "proxy.reload_timeout_s",
+    }
+)
+
+
+def changed_keys(old: Settings, new: Settings) -> tuple[str, ...]:
+    """Return the keys whose values differ, as `section.key`; `services` counts as one key."""
+    keys: list[str] = []
+    for section in Settings.model_fields:
+        before, after = getattr(old, section), getattr(new, section)
+        if not isinstance(before, BaseModel):
+            keys += [section] if before != after else []
+            continue
+        keys += [f"{section}.{key}" for key in type(before).model_fields if getattr(before, key) != getattr(after, key)]
+    return tuple(keys)
+
+
+def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:
+    """Return the names of the services that only the old settings have."""
+    kept = {service.name for service in new.services}
+    return tuple(service.name for service in old.services if service.name not in kept)
+
+
+def needs_restart(key: str) -> bool:
+    """Return whether a change of this key takes effect only after a restart."""
+    return key in NEEDS_RESTART or key.partition(".")[0] in NEEDS_RESTART
+
+
+def keep_what_needs_restart(old: Settings, new: Settings) -> Settings:
+    """Return the new settings, with the old values of the keys that need a restart."""
+    sections: dict[str, object] = {}
+    for key in changed_keys(old, new):
+        section, _, name = key.partition(".")
+        if not needs_restart(key):
+            continue
+        current = sections.get(section, getattr(new, section))
+        assert isinstance(current, BaseModel)  # noqa: S101  only sections have keys that need a restart
+        sections[section] = current.model_copy(update={name: getattr(getattr(old, section), name)})
+    return new.model_copy(update=sections)

@@ -1,0 +1,399 @@
+"""The section `services`: each service, its health check, and how its traffic is shared."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Annotated, Literal
+
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator
+
+from rosterd.settings.values import HostName, Port, PositiveSeconds, Seconds, Section, TagName, TagPattern, Word
+
+# Settings of services that decide how much of the traffic each server gets.
+#
+# Types with their limits and descriptions; `sections.ServiceSettings` has the keys, in an order in which each type
+# finds
+# the values that it depends on.
+
+ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
+"""The values of the tag `prefer`, unless `tags` has another expression for it."""
+
+
+DEFAULT_SPILL_BELOW = 0.7
+
+SHARE_SETTINGS = "prefer, panic_ratio, slow_start_s or error_limit"
+"""The keys that change servers at run time by themselves."""
+
+
+def _empty_is_none(value: object) -> object:
+    return None if value == "" else value
+
+
+Preference = Annotated[
+    TagName | None,
+    BeforeValidator(_empty_is_none),
+    Field(
+        description="A tag, such as zone. The servers with the same value of it as the agent of this balancer take all "
+        "traffic while enough of them answer (`spill_below`)"
+    ),
+]
+
+
+_NEEDS_PREFER = 'has a meaning only with prefer: name the tag of the zones there, as in prefer = "zone"'
+
+
+def _ask_for_a_preference(value: float, info: ValidationInfo) -> float:
+    if info.data.get("prefer", "") is None and value != DEFAULT_SPILL_BELOW:
+        raise ValueError(_NEEDS_PREFER)
+    return value
+
+
+def _ask_for_zones(value: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
+    if value and info.data.get("prefer", "") is None:
+        raise ValueError(_NEEDS_PREFER)
+    if twice := sorted({zone for zone in value if value.count(zone) > 1}):
+        raise ValueError(f"names {', '.join(twice)} more than once")
+    return value
+
+
+SpillBelow = Annotated[
+    float,
+    Field(
+        gt=0,
+        le=1,
+        description="When the preferred servers that answer have less than this part of the weight of all preferred "
+        "servers, the other servers get a part of the traffic. Only with `prefer`",
+    ),
+    AfterValidator(_ask_for_a_preference),
+]
+
+
+SpillPriority = Annotated[
+    tuple[Word, ...],
+    Field(
+        description="The order in which other zones get the traffic that the balancer's own zone cannot take, such as "
+        '["eu-2", "us-1"]; zones that are not named come last. Empty orders them by the round-trip times that Serf '
+        "measures. Only with `prefer`"
+    ),
+    AfterValidator(_ask_for_zones),
+]
+
+
+PanicRatio = Annotated[
+    float,
+    Field(
+        ge=0,
+        le=1,
+        description="When less than this part of the servers pass their health checks, such as 0.5, the checks are "
+        "ignored (panic mode): all servers take traffic, unless they accept no connection or have never passed a "
+        "check. 0 disables this",
+    ),
+]
+
+
+SlowStart = Annotated[
+    Seconds,
+    Field(
+        description="Time in which the traffic of a server grows from a tenth of its share to all of it, when the "
+        "server is new, or comes back from a drain, from maintenance or from being down. 0 disables this"
+    ),
+]
+
+
+def _refuse_without_responses(error_limit: float, info: ValidationInfo) -> float:
+    if error_limit and info.data.get("mode") == "tcp":
+        raise ValueError("is for mode http: HAProxy sees no errors in other protocols")
+    return error_limit
+
+
+ErrorLimit = Annotated[
+    float,
+    Field(
+        ge=0,
+        le=1,
+        description="When at least this part of a server's requests, such as 0.2, and at least 5 of them get a 5xx "
+        "response or none, and its peers clearly do better, the server gets next to no traffic for 10 s. The time "
+        "doubles, up to 300 s, each time that this happens again soon. 0 disables this",
+    ),
+    AfterValidator(_refuse_without_responses),
+]
+
+MaxEjectedRatio = Annotated[
+    float,
+    Field(
+        gt=0,
+        le=1,
+        description="Maximum part of the servers that are out at the same time because of `error_limit`; at least one "
+        "server, but never all",
+    ),
+]
+
+
+def _with_preferred(tags: Mapping[str, str], info: ValidationInfo) -> Mapping[str, str]:
+    """Return the tags of the servers with the one by which they are preferred."""
+    prefer = info.data.get("prefer")
+    return tags if prefer is None else {prefer: ANY_VALUE, **tags}
+
+
+Tags = Annotated[Mapping[TagName, TagPattern], AfterValidator(_with_preferred)]
+
+
+def _refuse_without_weights(balance: str, info: ValidationInfo) -> str:
+    needed_by = [key for key in ("prefer", "slow_start_s", "error_limit") if info.data.get(key)]
+    if balance == "first" and needed_by:
+        raise ValueError(f"first ignores the weights of servers, which {needed_by[0]} needs: choose another one")
+    return balance
+
+
+HeedsWeights = AfterValidator(_refuse_without_weights)
+"""The algorithm heeds the weights of servers, where a setting lowers these."""
+
+
+ACME_BACKEND = "acme-challenge"
+"""The backend of the shipped template that leads to `tls.acme_challenge`."""
+
+
+MAX_CHECK_TEXT = 250
+"""Maximum length of a check's text, in characters."""
+
+
+LIVENESS_STATUS = "200-499"
+PATH_STATUS = "200-399"
+
+
+def _status_list(value: object) -> object:
+    """Accept a number, a list, or a text with blanks, and return the form that HAProxy reads."""
+    parts = value if isinstance(value, list | tuple) else str(value).split(",")
+    ranges = ["".join(str(part).lower().split()) for part in parts]
+    ranges = [f"{each[0]}00-{each[0]}99" if re.fullmatch(r"[2-5]xx", each) else each for each in ranges]
+    for each in ranges or [""]:
+        found = re.fullmatch(r"([2-5][0-9][0-9])(?:-([2-5][0-9][0-9]))?", each)
+        if found is None or found[1] > (found[2] or found[1]):
+            raise ValueError(f"{each!r} is not a status from 200 to 599 or a range: write, for example, 200-299,401")
+    return ",".join(ranges)
+
+
+def _check_path(path: str) -> str:
+    if not re.fullmatch(r"/([A-Za-z0-9._~!$&()*+,;=:@/?-]|%[0-9A-Fa-f]{2})*", path):
+        raise ValueError(f"{path[:80]!r} is not a path: begin it with /, and percent-encode blanks and quotes")
+    return path
+
+
+def _check_host(host: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?", host):
+        raise ValueError(f"{host[:80]!r} is not a host name: write it without scheme and path, as in shop.example.org")
+    return host
+
+
+class CheckSettings(Section):
+    """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
+
+    method: Literal["HEAD", "GET", "OPTIONS"] = Field("GET", description="Method of the request; only with mode http")
+    path: Annotated[str, AfterValidator(_check_path)] | None = Field(
+        None,
+        description="Path of the request; only with mode http. Without it, the check requests / and only asks whether "
+        "the application is alive",
+    )
+    host: Annotated[str, AfterValidator(_check_host)] | None = Field(
+        None,
+        description="Host header of the request; only with mode http. The default is the first name of `hosts`. "
+        "Without any, a check with a `path` is HTTP/1.0 without the header, and one without sends localhost",
+    )
+    status: Annotated[str, BeforeValidator(_status_list), Field(max_length=200)] | None = Field(
+        None,
+        description=f"Statuses that pass, such as 200-299,401; only with mode http. The default is {PATH_STATUS} with "
+        f"a `path`, and {LIVENESS_STATUS} without",
+    )
+    port: Port | None = Field(None, description="Port to check; the default is the port that gets the traffic")
+    send: str = Field(
+        "",
+        max_length=MAX_CHECK_TEXT,
+        description="Text to send once the connection is established, such as PING\\r\\n; only with mode tcp",
+    )
+    expect: str = Field(
+        "",
+        max_length=MAX_CHECK_TEXT,
+        description="Text that the answer must contain; empty requires no answer. Only with mode tcp",
+    )
+    interval_s: PositiveSeconds = Field(2.0, description="Interval between two checks of a server that is up")
+    fast_interval_s: PositiveSeconds = Field(0.1, description="Interval while a server is going up or down")
+    down_interval_s: PositiveSeconds = Field(0.25, description="Interval between two checks of a server that is down")
+    timeout_s: PositiveSeconds | None = Field(
+        None,
+        description="Timeout of the response once the server has accepted the connection. The default is the time that "
+        "a client's request gets, `proxy.server_timeout_s`, so that a busy server stays up; with mode tcp it is 1",
+    )
+    rise: int = Field(2, ge=1, le=100, description="Number of successful checks in a row that bring a server up")
+    fall: int = Field(3, ge=1, le=100, description="Number of failed checks in a row that take a server down")
+
+
+_FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("method", "path", "host", "status")}
+"""Which keys of a check have no meaning in a mode."""
+
+
+class ServiceSettings(Section):
+    """One service: which members serve, and how. Its name is that of the HAProxy backend."""
+
+    name: str = Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", description="Name of the backend")
+    mode: Literal["http", "tcp"] = Field(
+        "http", description="Protocol: HTTP, on the port that all HTTP services share; or any other protocol over TCP"
+    )
+    bind: Word | None = Field(
+        None,
+        validate_default=True,
+        description="Addresses that accept the clients of a TCP service, [address]:port, separated by commas; "
+        "required with mode tcp",
+    )
+    match: Mapping[str, str] = Field({"role": "backend"}, description="Tags that a member must have to serve")
+    prefer: Preference = None
+    spill_below: SpillBelow = DEFAULT_SPILL_BELOW
+    spill_priority: SpillPriority = ()
+    panic_ratio: PanicRatio = 0.0
+    slow_start_s: SlowStart = 0.0
+    error_limit: ErrorLimit = 0.0
+    max_ejected_ratio: MaxEjectedRatio = 0.3
+    tags: Tags = Field(
+        {},
+        validate_default=True,
+        description="Tags that templates may use, each with a regular expression for its values, such as "
+        '{ zone = "[a-z0-9-]{1,16}" } for `server.tags.zone`. A member with another value is quarantined; without the '
+        "tag, the value is empty",
+    )
+    hosts: tuple[HostName, ...] = Field(
+        (),
+        description="Host names of an HTTP service; the first HTTP service gets all other names. `*.example.org` "
+        "matches every name with that end; a full name takes precedence over wildcards, and a longer wildcard over a "
+        "shorter one",
+    )
+    balance: Annotated[Literal["roundrobin", "leastconn", "first", "random"], HeedsWeights] = Field(
+        "roundrobin", description="Load-balancing algorithm; only those that accept servers at run time"
+    )
+    server_maxconn: int | None = Field(
+        None, ge=1, description="Maximum number of concurrent connections to one server; the rest queue"
+    )
+    retry_on: Literal["safe", "all", "none"] | None = Field(
+        None, description="Which requests are retried on another server; the default is `proxy.retry_on`"
+    )
+    retries: int | None = Field(
+        None,
+        ge=0,
+        le=100,
+        description="Maximum number of retries of a request. The default is `proxy.retries`; if that is not set, "
+        "3 with `wait_for_server_s`",
+    )
+    wait_for_server_s: float = Field(
+        0.0,
+        ge=0,
+        le=3600,
+        description="Time that a request waits while the service has no usable server, instead of getting 503 at once; "
+        "0 turns it off. Only with mode http, and an HAProxy with Lua",
+    )
+    max_waiting: int = Field(
+        1_000,
+        ge=1,
+        le=100_000,
+        description="Maximum number of requests that wait for a server; further ones get 503. Each takes two of the "
+        "connections of `proxy.maxconn`",
+    )
+    hard_stop_after_s: PositiveSeconds | None = Field(
+        None,
+        description="Time that the service's requests have to finish after a reload. Set it for long requests, such as "
+        "WebSockets and downloads; the default is `proxy.hard_stop_after_s`",
+    )
+    check: CheckSettings = CheckSettings()
+    port: int = Field(
+        3000,
+        ge=1,
+        le=65535,
+        description="Port of the servers. A member's tag `port.NAME`, with the name of the service, or else its tag "
+        "`port` overrides it. If a member matches several services, the tag `port` counts only in the first of them, "
+        "and in those with the same value of this key as the first",
+    )
+    weight: int = Field(
+        100,
+        ge=0,
+        le=256,
+        description="Weight of the servers. A member's tag `weight.NAME`, or else its tag `weight`, overrides it",
+    )
+    min_servers: int = Field(
+        1,
+        ge=0,
+        le=10_000,
+        description="A server whose hold time is over is kept while fewer than this many other servers answer. With 1 "
+        "or more, the server of a member that left, or that its tag drains, also keeps its traffic while no other "
+        "server answers",
+    )
+    max_servers: int = Field(
+        1_000,
+        ge=1,
+        le=20_000,
+        description="Maximum number of servers of the service. The servers that served first stay, and `rosterd "
+        "status` shows how many members are left out. The limit bounds the load of health checks on HAProxy and the "
+        "network, however many members join",
+    )
+
+    @property
+    def is_adjusted(self) -> bool:
+        """True if the shares of servers follow their health, so that they change at run time."""
+        return self.has_own_weights or self.panic_ratio > 0
+
+    @property
+    def has_own_weights(self) -> bool:
+        """True if each balancer has weights of its own, besides those of the members' tags."""
+        return self.prefer is not None or self.slow_start_s > 0 or self.error_limit > 0
+
+    def matches(self, tags: Mapping[str, str]) -> bool:
+        """Return whether a member with these tags serves here."""
+        return all(tags.get(tag) == value for tag, value in self.match.items())
+
+    @field_validator("match")
+    @classmethod
+    def _ask_for_a_tag(cls, match: Mapping[str, str]) -> Mapping[str, str]:
+        if not match:
+            raise ValueError("at least one tag, or every member would serve, this balancer included")
+        return match
+
+    @field_validator("name")
+    @classmethod
+    def _refuse_frontends(cls, name: str) -> str:
+        if name in {"traffic", "stats"}:
+            raise ValueError(f"{name} is the name of a frontend")
+        if name == ACME_BACKEND:
+            raise ValueError(f"{name} is the name of the backend for tls.acme_challenge")
+        return name
+
+    # Each key has its own validator, so that all mistakes are reported with their keys. Without a valid mode, that is
+    # the mistake.
+
+    @field_validator("bind")
+    @classmethod
+    def _fit_bind(cls, bind: str | None, info: ValidationInfo) -> str | None:
+        mode = info.data.get("mode")
+        if mode == "tcp" and bind is None:
+            raise ValueError("a TCP service needs one, such as :5432")
+        if mode == "http" and bind is not None:
+            raise ValueError("is for mode tcp; HTTP services share proxy.http_bind, and hosts separates them")
+        return bind
+
+    @field_validator("hosts")
+    @classmethod
+    def _fit_hosts(cls, hosts: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
+        if hosts and info.data.get("mode") == "tcp":
+            raise ValueError("are for mode http: nothing else says which host is meant")
+        return hosts
+
+    @field_validator("wait_for_server_s")
+    @classmethod
+    def _fit_wait(cls, seconds: float, info: ValidationInfo) -> float:
+        if seconds and info.data.get("mode") == "tcp":
+            raise ValueError("is for mode http: leave it out")
+        return seconds
+
+    @field_validator("check")
+    @classmethod
+    def _fit_check(cls, check: CheckSettings, info: ValidationInfo) -> CheckSettings:
+        mode = str(info.data.get("mode"))
+        if unfit := [key for key in _FOREIGN_TO_CHECK.get(mode, ()) if key in check.model_fields_set]:
+            raise ValueError(f"a check with mode {mode} has no {' and no '.join(unfit)}")
+        return check

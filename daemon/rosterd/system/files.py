@@ -1,0 +1,294 @@
+"""Files: bounded reads, atomic writes, change stamps and locks."""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import errno
+import fcntl
+import io
+import json
+import os
+import re
+import stat
+import sys
+import tomllib
+import unicodedata
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, Final, TypeAlias, cast
+
+# Text, JSON and TOML that a user supplies, read with bounded memory. docs/limits.md lists the limits.
+#
+# Text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
+
+MIB = 1024 * 1024
+STDIN = "-"
+
+MAX_SETTINGS_BYTES = 4 * MIB
+MAX_DEPTH = 32
+MAX_JSON_TOKENS = 4_000_000
+"""Brackets, commas and colons in one document. Each costs up to 100 bytes when parsed, which size alone hides."""
+
+
+def decoded(content: bytes) -> str:
+    """Return the text without its byte order mark, with Unix line breaks. Raises UnicodeDecodeError."""
+    return io.StringIO(content.decode(_encoding(content)), newline=None).read()
+
+
+def _encoding(start: bytes) -> str:
+    is_utf16 = len(start) > 2 and start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return "utf-16" if is_utf16 else "utf-8-sig"
+
+
+def too_large(max_bytes: int, what: str = "it") -> OSError:
+    """Return the error for input above its limit."""
+    return OSError(errno.EFBIG, f"{what} is larger than {max_bytes / MIB:g} MiB")
+
+
+def label_of(file: str) -> str:
+    """Return the name of a command's input for messages."""
+    return "standard input" if file == STDIN else file
+
+
+@contextmanager
+def opened(file: str) -> Iterator[io.BufferedReader]:
+    """Open a command's input, which may be a pipe; `-` is standard input."""
+    if file == STDIN:
+        yield cast("io.BufferedReader", sys.stdin.buffer)
+    else:
+        with open(file, "rb") as stream:  # noqa: PTH123  Path("") would be the current directory
+            yield stream
+
+
+def read_all(stream: IO[bytes], max_bytes: int) -> str:
+    """Return the text of a stream. Raises OSError, also above the limit, and UnicodeDecodeError."""
+    content = stream.read(max_bytes + 1)
+    if len(content) > max_bytes:
+        raise too_large(max_bytes)
+    return decoded(content)
+
+
+def read_lines(stream: io.BufferedReader, max_bytes: int, max_line: int) -> Iterator[str]:
+    """Yield the lines of a stream, with a replacement for undecodable bytes. Raises OSError, also above a limit."""
+    if os.fstat(stream.fileno()).st_size > max_bytes:
+        raise too_large(max_bytes)
+    size = 0
+    with io.TextIOWrapper(stream, _encoding(stream.peek(4)), "replace") as text:
+        while line := text.readline(max_line + 1):
+            if len(line) > max_line:
+                raise too_large(max_line, "a line")
+            if (size := size + len(line)) > max_bytes:  # a pipe has no size
+                raise too_large(max_bytes)
+            yield line
+
+
+def parse_json(text: str) -> Any:  # noqa: ANN401  any JSON value
+    """Return the value of a JSON document. Raises ValueError, also if it is too complex to parse."""
+    if len(text) > MAX_JSON_TOKENS and sum(map(text.count, "[{,:")) > MAX_JSON_TOKENS:
+        raise ValueError(f"it has more than {MAX_JSON_TOKENS:,} keys and values")
+    return _shallow(json.loads, text)
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the keys of a TOML document. Raises ValueError, also if it is too complex to parse."""
+    try:
+        return cast("dict[str, Any]", _shallow(tomllib.loads, text))
+    except tomllib.TOMLDecodeError as error:
+        # Text pasted from a web page has no-break spaces and curly quotes, which look like the right characters.
+        if place := re.search(r"at line (\d+), column (\d+)", str(error)):
+            char = text.split("\n")[int(place[1]) - 1][int(place[2]) - 1 :][:1]
+            if not char.isascii():
+                name = unicodedata.name(char, "an invisible character").lower()
+                raise ValueError(f"{error}: found {name} (U+{ord(char):04X}); retype it in plain ASCII") from None
+        raise
+
+
+def _shallow(parse: Callable[[str], object], text: str) -> object:
+    """Parse a document that later code can walk recursively."""
+    with suppress(RecursionError):
+        level = [value := parse(text)]
+        for _ in range(MAX_DEPTH + 1):
+            containers = [each for each in level if isinstance(each, (dict, list))]
+            if not containers:
+                return value
+            level = [inner for each in containers for inner in (each.values() if isinstance(each, dict) else each)]
+    raise ValueError(f"it is nested more than {MAX_DEPTH} levels deep")
+
+
+# Reading regular files only.
+#
+# A FIFO ends only when its writer closes it, a device may have no end, and opening a device can have effects. So only
+# regular files are opened; links are followed.
+
+MAX_BYTES = 16 * MIB
+
+_KINDS = {
+    stat.S_IFIFO: "a FIFO",
+    stat.S_IFSOCK: "a socket",
+    stat.S_IFCHR: "a device",
+    stat.S_IFBLK: "a device",
+    stat.S_IFDIR: "a directory",
+}
+
+
+def read_regular(path: Path, max_bytes: int = MAX_BYTES) -> bytes:
+    """Return the content of a regular file; raise OSError for anything else, with its kind as `strerror`."""
+    _require_regular(path.stat())  # opening a device can have effects
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    with os.fdopen(descriptor, "rb") as file:
+        _require_regular(os.fstat(descriptor))  # it may have been replaced
+        content = cast("bytes | None", file.read(max_bytes + 1))
+    if content is None:  # some files of /proc are regular and wait for content, such as /proc/kmsg
+        raise OSError(errno.EAGAIN, "it has no content yet: put a regular file in its place")
+    if len(content) > max_bytes:
+        raise too_large(max_bytes)
+    return content
+
+
+def read_text(path: Path, max_bytes: int = MAX_BYTES) -> str:
+    """Return the text of a regular file; raises as `read_regular` and `decoded` do."""
+    return decoded(read_regular(path, max_bytes))
+
+
+def _require_regular(found: os.stat_result) -> None:
+    if not stat.S_ISREG(found.st_mode):
+        kind = _KINDS.get(stat.S_IFMT(found.st_mode), "something else")
+        raise OSError(errno.EINVAL, f"it is {kind}: put a regular file in its place")
+
+
+Stamp: TypeAlias = tuple[int, ...]
+
+
+def stamp_of(path: Path) -> Stamp:
+    """Return numbers that change when a file is written or replaced; none if it does not exist. Links are followed."""
+    try:
+        found = path.stat()
+    except OSError:
+        return ()
+    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+
+
+# Replacing a file in one step: a reader, a full disk or a crash finds the old content or the new one.
+#
+# The new content is written to a file of its own beside the old one, and renamed over it once it is on the disk. What a
+# crash leaves of such a file is replaced by the next one.
+
+
+@dataclass(frozen=True, slots=True)
+class Rights:
+    """The mode of a file, and the user and group that own it; None stands for those of this process."""
+
+    mode: int
+    owner: tuple[int, int] | None = None
+
+
+PRIVATE: Final = Rights(0o600)
+"""The rights of a file that only its owner may read."""
+
+
+def rights_of(path: Path, of_new: Rights) -> Rights:
+    """Return the rights of a file, so that its next version has the same; `of_new` if it does not exist."""
+    try:
+        found = path.stat()
+    except FileNotFoundError:
+        return of_new
+    return Rights(stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid))
+
+
+def replace_file(path: Path, content: bytes, rights: Rights = PRIVATE) -> None:
+    """Write a file whole, flushed to the disk.
+
+    Raises:
+        OSError: the file was not written; the old one stays.
+    """
+    candidate = write_beside(path, content, rights)
+    try:
+        put_in_place(candidate, path)
+    except BaseException:
+        candidate.unlink(missing_ok=True)
+        raise
+
+
+def place_beside(path: Path) -> Path:
+    """Return where the new content of a file is written."""
+    return path.with_name(f".{path.name}.new")
+
+
+def write_beside(path: Path, content: bytes, rights: Rights = PRIVATE) -> Path:
+    """Write the new content of a file beside it, and return where; it need not be on the disk yet.
+
+    Raises:
+        OSError: the content was not written, and nothing of it is left.
+    """
+    candidate = place_beside(path)
+    candidate.unlink(missing_ok=True)
+    descriptor = os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE.mode)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            _set_rights(descriptor, rights)
+    except BaseException:
+        candidate.unlink(missing_ok=True)
+        raise
+    return candidate
+
+
+def put_in_place(candidate: Path, path: Path) -> None:
+    """Rename a complete file over another one of the same file system, and flush content and name to the disk.
+
+    Raises:
+        OSError: the old file stays, and so does the candidate; or the new name may not survive a power failure.
+    """
+    flush(candidate)
+    candidate.replace(path)
+    flush(path.parent)
+
+
+def _set_rights(descriptor: int, rights: Rights) -> None:
+    if rights.owner is not None:
+        user, group = rights.owner
+        # Only root may change the user. The group decides which users may read the file, so it is also tried alone.
+        for each in user, -1:
+            with suppress(PermissionError):
+                os.fchown(descriptor, each, group)
+                break
+    os.fchmod(descriptor, rights.mode)
+
+
+def flush(path: Path) -> None:
+    """Flush the content of a file, or the names in a directory, to the disk: it survives a power failure then."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def directory_locked(path: Path) -> Iterator[None]:
+    """Have the lock until the context exits. Raises `BlockingIOError` if another process has it.
+
+    A directory that is missing or cannot be locked, as on some network file systems, is no reason not to go on.
+    """
+    descriptor = None
+    try:
+        with contextlib.suppress(OSError):
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        if descriptor is not None:
+            _lock(descriptor)
+        yield
+    finally:
+        if descriptor is not None:
+            os.close(descriptor)
+
+
+def _lock(descriptor: int) -> None:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise
+    except OSError:
+        return

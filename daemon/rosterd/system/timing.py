@@ -1,0 +1,89 @@
+"""Debounce and exponential back-off. Pure: time and randomness are arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+# Debounce: act after a quiet time, within a maximum delay, and not before a minimum interval has passed.
+#
+# Pure: every method takes `now` (monotonic seconds); only the caller reads a clock. Three rules determine `due_at`:
+#
+# - quiet time: the action is due when no request has come for `debounce_s`; each `request` moves this;
+# - maximum delay: the first request sets a limit of `max_delay_s`, which later requests do not move;
+# - minimum interval: at least `min_interval_s` lie between two actions, so that a burst does not cause many of them.
+#
+# `request_now` makes the action due at once, whatever these rules say: for the first complete state, and to undo a
+# reload.
+
+
+@dataclass(frozen=True, slots=True)
+class DebounceTimes:
+    """The quiet time, maximum delay and minimum interval in seconds; with `debounce_s` 0 the first request acts."""
+
+    debounce_s: float
+    max_delay_s: float
+    min_interval_s: float
+
+
+class Debounce:
+    """One debounced action."""
+
+    def __init__(self, pace: DebounceTimes) -> None:
+        """Start without a pending action."""
+        self.pace = pace
+        self._first: float | None = None
+        self._last = 0.0
+        self._is_immediate = False
+        self._fired: float | None = None
+
+    @property
+    def due_at(self) -> float | None:
+        """When the action is due; None while none is pending."""
+        if self._first is None:
+            return None
+        settled = self._last + self.pace.debounce_s
+        if self._is_immediate:
+            return self._first
+        due = min(settled, self._first + self.pace.max_delay_s)
+        if self._fired is None:
+            return due
+        return max(due, self._fired + self.pace.min_interval_s)
+
+    def request(self, now: float) -> None:
+        """Request the action, because something that it depends on has changed."""
+        if self._first is None:
+            self._first = now
+        self._last = now
+
+    def request_now(self, now: float) -> None:
+        """Request the action without waiting for a quiet time."""
+        self.request(now)
+        self._is_immediate = True
+
+    def is_due(self, now: float) -> bool:
+        """Return whether the action is due."""
+        due = self.due_at
+        return due is not None and due <= now
+
+    def fired(self, now: float) -> None:
+        """Note that the action was taken or tried: none is pending any more, and the minimum interval starts."""
+        self.cancel()
+        self._fired = now
+
+    def cancel(self) -> None:
+        """Cancel a pending action that is no longer needed."""
+        self._first = None
+        self._is_immediate = False
+
+
+def backoff(first: float, maximum: float, jitter: Callable[[], float]) -> Iterator[float]:
+    """Yield waits in seconds without end: doubling from `first` up to `maximum`, each shortened by up to a half.
+
+    `jitter` returns a number in [0, 1), as `random.Random.random` does; it prevents many daemons that lost the same
+    peer from reconnecting at the same moment.
+    """
+    wait = first
+    while True:
+        yield min(wait, maximum) * (1.0 - jitter() / 2.0)
+        wait = min(wait * 2.0, maximum)
