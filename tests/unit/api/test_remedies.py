@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from tests.support.command_line import command_names
 from tools.markdown import Page
 
 GUIDE = Page(Path(__file__).parents[3] / "docs" / "troubleshooting.md")
-KINDS = {value for name, value in vars(troubles).items() if name.isupper() and name[0] != "_" and isinstance(value, str)}
+KINDS = {value for name, value in vars(troubles).items() if re.fullmatch("[A-Z][A-Z_]*", name) and type(value) is str}
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS - {troubles.OPEN_GOSSIP}))
