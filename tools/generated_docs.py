@@ -5,7 +5,6 @@
 - `daemon/rosterd/admin/openapi.json`, from the shapes of the answers;
 - the diagram of the Serf session in `docs/design.md`, from its transition table;
 - the results in `docs/bench.md` and the figures in `docs/comparison.md`, from `docs/bench/results.json`;
-- the templates in `examples/`, from the shipped one and the edits that `docs/template.md` shows;
 - the faults in `docs/soak.md`, from `tests/soak/faults`, and its results, from `docs/soak/results.json`;
 - the guide that the daemon serves, `help.html`, from `docs/troubleshooting.md` (`tools/guide_page.py`);
 - the manual page `docs/man/rosterd.1`, from the help of the command line (`tools/man_page.py`).
@@ -43,8 +42,6 @@ TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
 TEMPLATE: Final = TREE / "haproxy" / "haproxy.cfg.j2"
 GUIDE: Final = DOCS / "template.md"
-EXAMPLES: Final = {"sticky": "sticky-sessions"}
-"""The examples with their own template, each with the chapter of the guide that describes its differences."""
 
 DIAGRAM: Final = re.compile(
     r"(?<=<!-- session diagram: begin)([^\n]*-->\n).*?(?=<!-- session diagram: end -->)", re.DOTALL
@@ -285,10 +282,6 @@ def documents() -> Mapping[Path, Callable[[], str]]:
         DOCS / "man" / "rosterd.1": man_page,
         TREE / "daemon" / "rosterd" / "admin" / "page" / "help.html": partial(guide_page, DOCS / "troubleshooting.md"),
         TREE / "daemon" / "rosterd" / "admin" / "openapi.json": openapi.text,
-        **{
-            TREE / "examples" / name / TEMPLATE.name: partial(template_with, chapter)
-            for name, chapter in EXAMPLES.items()
-        },
         **{DOCS / name: partial(_with_parts, DOCS / name, parts) for name, parts in _PARTS.items()},
     }
 
