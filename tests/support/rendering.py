@@ -7,9 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from rosterd.config import template_variables as rendering
+from rosterd.config.files import shipped_template
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.server_loops import separated
-from rosterd.config.template import MAX_TEXT, Part, Template
+from rosterd.config.template import MAX_TEXT, SHIPPED, Part, Template
 from rosterd.config.template_engine import compiled, rendered
 from rosterd.config.template_rules import rule_samples
 from rosterd.config.template_types import Variables
@@ -37,9 +38,22 @@ server.port }} id {{ server.id }} weight {{ 0 if server.state.value == 'drain' e
 """
 """The smallest template that follows all rules for templates."""
 
+SHIPPED_SOURCE = shipped_template().source
+EXTENDS = '{% extends "rosterd:shipped" %}\n'
+
+
+def block(name, lines):
+    return f"{{% block {name} %}}\n{lines}\n{{% endblock %}}\n"
+
+
+def extending(**blocks):
+    """Return a template that extends the shipped one with these blocks."""
+    return EXTENDS + "".join(block(name, lines) for name, lines in blocks.items())
+
 
 def compile_template(source: str, label: str, parts: Iterable[Part] = ()) -> Template:
     """Return a template that compiles; TemplateError names the mistake if it does not."""
+    parts = (*parts, shipped_template()) if f'{{% extends "{SHIPPED}"' in source else parts
     template = Template(label, source, tuple(sorted(parts, key=lambda part: part.name)))
     compiled(template)
     return template

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from functools import partial
+from functools import cache, partial
 from hashlib import blake2b
 from pathlib import Path
 
 from rosterd import compat
-from rosterd.config.template import MAX_SOURCE, Part, Template, may_include
+from rosterd.config.template import MAX_SOURCE, SHIPPED, Part, Template, may_include
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE
 from rosterd.settings import Settings, load, old_names
@@ -219,13 +219,16 @@ class Sources:
                 continue
             file = path.parent / name
             try:
+                if name == SHIPPED:
+                    parts[name] = shipped_template()
+                    continue
                 parts[name] = Part(name, read_or_reason(file), str(file))
             except Unreadable as error:
                 absent[name] = str(error)
                 continue
             room -= len(parts[name].source)
             names += _included_names(parts[name].source, str(file)) if room >= 0 else ()
-        files = (path, *(path.parent / name for name in sorted({*parts, *absent})))
+        files = (path, *(path.parent / name for name in sorted({*parts, *absent} - {SHIPPED})))
         why = "" if room >= 0 else f"{path}: is larger than {MAX_SOURCE} characters with the files that it includes"
         return TemplateText(path, source, why, tuple(parts.values()), absent, files)
 
@@ -235,6 +238,16 @@ class Sources:
         if self.settings_file is not None:
             return named
         return f"{named}, and there is no settings file {SETTINGS_FILE}: name one with --settings FILE"
+
+
+@cache
+def shipped_template() -> Part:
+    """Return the template that came with this version. Raises `Unreadable`.
+
+    It is read once and not watched: an upgrade replaces it while the old daemon, which lacks its variables, still runs.
+    """
+    path = Path(__file__).with_name("shipped.cfg.j2").resolve()
+    return Part(SHIPPED, read_or_reason(path), str(path))
 
 
 def _included_names(source: str, label: str) -> tuple[str, ...]:

@@ -6,16 +6,17 @@ import asyncio
 import contextlib
 import json
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import structlog
 
 from rosterd import compat
-from rosterd.config.files import TemplateText
+from rosterd.config.files import TemplateText, Unreadable, shipped_template
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
-from rosterd.config.template import Part, Template
+from rosterd.config.template import SHIPPED, Part, Template
 from rosterd.errors import StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file
@@ -132,7 +133,7 @@ async def first_rollout(settings: Settings, text: TemplateText, renderer: Render
     kept = GoodTemplate(settings.proxy.state_dir).read()
     if kept is None or (not text.error and text.template() == kept):  # as at each start without an edit
         return Rollout(await renderer.blueprint(settings, text.template()), None)
-    good = await _blueprint_or_none(settings, kept, renderer)
+    good = await _last_good(settings, kept, renderer)
     try:
         blueprint = await renderer.blueprint(settings, text.template())
         if good is not None:
@@ -144,7 +145,12 @@ async def first_rollout(settings: Settings, text: TemplateText, renderer: Render
     return Rollout(blueprint, good)
 
 
-async def _blueprint_or_none(settings: Settings, template: Template, renderer: Renderer) -> ConfigRevision | None:
+async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:
     with contextlib.suppress(TemplateError):
-        return await renderer.blueprint(settings, template)
+        return await renderer.blueprint(settings, kept)
+    # After a rollback, the copy has the shipped template of a later version, whose variables may not exist here.
+    with contextlib.suppress(TemplateError, Unreadable):
+        parts = tuple(shipped_template() if part.name == SHIPPED else part for part in kept.parts)
+        if parts != kept.parts:
+            return await renderer.blueprint(settings, replace(kept, parts=parts))
     return None

@@ -13,12 +13,13 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
-from typing import Any, Final, NoReturn
+from types import CodeType
+from typing import Final, NoReturn
 
 from jinja2 import nodes
 
 from rosterd.config.template import Template
-from rosterd.config.template_engine import Sandbox, generated
+from rosterd.config.template_engine import Sandbox, generated, place_of
 from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import Server
@@ -50,6 +51,8 @@ def separated(template: Template, variables: Variables, loops: Loops, max_text: 
         for piece in generated(template, replace(variables, services=services), max_text, _Separating):
             run.pieces.append(piece)
     except (_Inseparable, TemplateError) as error:
+        if run.obstacle == str(error):
+            run.obstacle = f"{place_of(template, error.__traceback__)}: {error}"
         run.obstacle = run.obstacle or str(error)
     lines = [line for each in wanted for line in run.lines.get(each.name, ())]
     if len(lines) != sum(len(each.servers) for each in wanted):
@@ -144,10 +147,9 @@ def _is_wanted(value: object) -> bool:
 class _Separating(Sandbox):
     """Compiles each file so that its loops pass through the filters above."""
 
-    def compile(self, source: Any, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401  Jinja's signature
+    def compile(self, tree: nodes.Template, name: str | None, label: str) -> CodeType:  # type: ignore[override]
         self.filters.update(rosterd_each=_each, rosterd_is_wanted=_is_wanted)
-        tree = self.parse(source)
-        _refuse_state(tree, tree, in_loop=False)
+        _refuse_state(tree, tree, label, in_loop=False)
         for loop in list(tree.find_all(nodes.For)):
             if (
                 not loop.recursive
@@ -159,22 +161,22 @@ class _Separating(Sandbox):
                 is_wanted = _filtered(nodes.Name(loop.target.name, "load"), "rosterd_is_wanted")
                 loop.body = [nodes.If(is_wanted, loop.body, [], [])]
         tree.set_lineno(1).set_environment(self)
-        return super().compile(tree, *arguments, **options)
+        return super().compile(tree, name, label)
 
 
 def _filtered(value: nodes.Node, name: str) -> nodes.Filter:
     return nodes.Filter(value, name, [], [], None, None)
 
 
-def _refuse_state(node: nodes.Node, parent: nodes.Node, *, in_loop: bool) -> None:
+def _refuse_state(node: nodes.Node, parent: nodes.Node, label: str, *, in_loop: bool) -> None:
     match node:
         case nodes.Name(name=name) if name in _STATEFUL or (name == "loop" and not in_loop):
-            raise _Inseparable(f"line {node.lineno} uses `{name}`")
+            raise _Inseparable(f"{label}:{node.lineno} uses `{name}`")
         case nodes.Getattr(attr=name) if name in _MUTATORS:
-            raise _Inseparable(f"line {node.lineno} uses `{name}`")
+            raise _Inseparable(f"{label}:{node.lineno} uses `{name}`")
         case nodes.Filter(name=name) if name in _LAZY and not isinstance(parent, nodes.For | nodes.Filter):
-            raise _Inseparable(f"line {node.lineno} keeps the result of `{name}` without `| list`")
+            raise _Inseparable(f"{label}:{node.lineno} keeps the result of `{name}` without `| list`")
     for child in node.iter_child_nodes():
         # A block or an included file can read the `loop` of a loop that does not mention it.
         is_inside = any(child is each for each in node.body) if isinstance(node, nodes.For) else False
-        _refuse_state(child, node, in_loop=is_inside or (in_loop and not isinstance(node, nodes.Block)))
+        _refuse_state(child, node, label, in_loop=is_inside or (in_loop and not isinstance(node, nodes.Block)))

@@ -1,134 +1,117 @@
-"""Jinja2 in a sandbox, and the files that a template includes."""
+"""Compiles and renders templates with Jinja2 in a sandbox. The daemon only parses; `render_process` renders.
+
+- The same input gives the same output, byte for byte: there is no time, random number or unordered value.
+- The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
+  Python itself. It cannot bound time and memory; the limits of the rendering process do.
+- The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
+  watched, compared and kept together with it. It is a path below the template's folder, or `SHIPPED`.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, fields
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
-from types import CodeType, TracebackType
+from types import TracebackType
 from typing import Any
 
-from jinja2 import Environment, FunctionLoader, StrictUndefined, TemplateSyntaxError, nodes
+from jinja2 import BaseLoader, StrictUndefined, TemplateNotFound, TemplateSyntaxError, nodes
 from jinja2 import Template as CompiledTemplate
 from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
-from rosterd.config.template import MAX_TEXT, Template
+from rosterd.config.template import MAX_TEXT, SHIPPED, Part, Template
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
-
-# The files that a template includes, imports or extends, as its text names them.
-#
-# Pure. Rules:
-#
-# - The name of each such file is a literal, so that all files of a template are known before it is rendered: they are
-#   watched, compared, and kept together with it.
-# - A name is a path below the template's own folder: relative, without `..`. Links are followed.
-# - An absent file is a mistake, except in `{% include … ignore missing %}` and in a list of names.
-
-
-@dataclass(frozen=True, slots=True)
-class Reference:
-    """A name in an `include`, `import` or `extends`, and the line of that tag."""
-
-    name: str
-    line: int
-    is_optional: bool
-
-
-def references(environment: Environment, source: str, label: str) -> tuple[Reference, ...]:
-    """Return the names in a template's text, in their order. Raises `TemplateError` with the line of an invalid name.
-
-    The text must be one that Jinja can parse.
-    """
-    return tuple(_references(environment.parse(source), label))
-
-
-def _references(tree: nodes.Template, label: str) -> Iterator[Reference]:
-    for node in tree.find_all((nodes.Extends, nodes.FromImport, nodes.Import, nodes.Include)):
-        names, is_list = _names(node, f"{label}:{node.lineno}")
-        for name in names:
-            _check(name, f"{label}:{node.lineno}")
-            may_be_absent = is_list or (isinstance(node, nodes.Include) and node.ignore_missing)
-            yield Reference(name, node.lineno, may_be_absent)
-
-
-def _names(node: nodes.Node, place: str) -> tuple[list[str], bool]:
-    given = getattr(node, "template", None)
-    items = given.items if isinstance(given, nodes.List | nodes.Tuple) else [given]
-    names = [item.value for item in items if isinstance(item, nodes.Const) and isinstance(item.value, str)]
-    if len(names) != len(items):
-        raise TemplateError(
-            f"{place}: the name of an included file has to be written out, such as "
-            '{% include "parts/limits.cfg.j2" %}, so that rosterd knows which files to watch'
-        )
-    return names, items != [given]
-
-
-def _check(name: str, place: str) -> None:
-    steps = name.split("/")
-    if any(step in ("", ".", "..") for step in steps) or "\\" in name or "\0" in name:
-        raise TemplateError(
-            f"{place}: {name!r} is not a path below the template's folder: "
-            "put the file there, and write its name without a leading '/' and without '.' and '..'"
-        )
-
-
-# The texts that templates make: Jinja2 in a sandbox.
-#
-# Pure. The rendering process runs this module (`render_process`); the daemon itself never executes a template. Rules:
-#
-# - `StrictUndefined`: a misspelled name in the template is an error with its line, not an empty text.
-# - The same input gives the same text, byte for byte: without time, random numbers or unordered values.
-# - The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
-#   Python itself. The limits of the rendering process bound time and memory, which a sandbox cannot.
-# - The length of the text is bounded.
 
 _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
 _OPEN = frozenset({AdminState, Balancer, CheckView, IPv4Address, IPv6Address, ProxyView, Route, Server, ServiceView})
 """Types without a way to Python itself: their attributes are read without the sandbox's slower checks."""
 
 _KEPT = 8
-"""Number of cached compiled templates: the one in force and a candidate, with various parts."""
+"""Compiled templates in the cache: the applied one and a candidate, with various parts."""
+
+_MAIN = ""
+"""The name of the template's own file among its parts. No tag can name it."""
+
+_EXTEND_SHIPPED = f'to extend the shipped template, write {{% extends "{SHIPPED}" %}}'
+_STATEMENT = re.compile(r"(?m)^[ \t]*[^#\s]")
+_COMMENT = re.compile(r"(?m)(?:^|[ \t])#")
+
+
+class Sandbox(SandboxedEnvironment):
+    """Jinja's sandbox, with faster access to the attributes of servers and settings."""
+
+    def __init__(self) -> None:
+        # StrictUndefined makes a misspelt name an error with its line, not an empty string.
+        super().__init__(undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True)
+        del self.globals["lipsum"]  # random, and unbounded
+        del self.filters["random"]
+
+    def getattr(self, obj: Any, attribute: str) -> Any:  # noqa: ANN401  Jinja's signature
+        if type(obj) in _OPEN and attribute[:1] != "_":
+            try:
+                return getattr(obj, attribute)
+            except AttributeError:
+                pass
+        return super().getattr(obj, attribute)
 
 
 def included_names(source: str, label: str) -> tuple[str, ...]:
-    """Return the names of the files that a text includes; none if it has a mistake, which `compiled` then reports."""
+    """Return the names of the files that a source includes; none if it has a mistake, which `compiled` reports."""
     try:
-        return tuple(reference.name for reference in references(_environment(lambda _: None), source, label))
+        return tuple(reference.name for reference in _references(Sandbox().parse(source), label))
     except (TemplateSyntaxError, TemplateError, SyntaxError, ValueError, RecursionError):
         return ()
 
 
-def compiled(template: Template, kind: type[Sandbox] | None = None) -> CompiledTemplate:
+def compiled(template: Template, kind: type[Sandbox] = Sandbox) -> CompiledTemplate:
     """Compile a template and its parts. Raises `TemplateError` with the file and the line of a mistake."""
-    parts = tuple((part.name, part.source, part.label) for part in sorted(template.parts, key=lambda part: part.name))
-    return _compiled(template.label, template.source, parts, template.absent, kind or Sandbox)  # type: ignore[arg-type]
+    return _compiled(template, (template.labels, template.absent), kind)  # type: ignore[arg-type]
 
 
 def rendered(template: Template, variables: Variables, max_text: int = MAX_TEXT) -> str:
-    """Return the text that a template makes. Raises `TemplateError` with the file and the line of a mistake."""
+    """Raise `TemplateError` with the file and the line of a mistake."""
     return "".join(generated(template, variables, max_text))
 
 
-def generated(
-    template: Template, variables: Variables, max_text: int, kind: type[Sandbox] | None = None
-) -> Iterator[str]:
-    """Yield the pieces of the text as the template writes them. Raises `TemplateError` as `rendered` does."""
+def generated(template: Template, variables: Variables, max_text: int, kind: type[Sandbox] = Sandbox) -> Iterator[str]:
+    """Yield the output in the pieces in which the template writes it. Raises `TemplateError` as `rendered` does."""
     values = {each.name: getattr(variables, each.name) for each in fields(variables)}
     try:
         yield from _bounded(compiled(template, kind).generate(values), max_text)
     except SecurityError as error:
-        place = _place_of(template, error.__traceback__)
+        place = place_of(template, error.__traceback__)
         raise TemplateError(f"{place}: {error}; templates are rendered in a sandbox: leave it out") from error
     except (JinjaError, TypeError, ValueError, ArithmeticError, LookupError, AttributeError, RuntimeError) as error:
         # An expression or macro in a template can raise these; the traceback has the line, with the template's path.
-        place = _place_of(template, error.__traceback__)
+        place = place_of(template, error.__traceback__)
         raise TemplateError(f"{place}: {_OBJECT.sub(_named, str(error))}") from error
+
+
+def place_of(template: Template, traceback: TracebackType | None) -> str:
+    """Return file and line of the innermost frame in the template, preferably in a file that the user wrote."""
+    labels, shipped = template.labels, [part.label for part in template.parts if part.name == SHIPPED]
+    places = []
+    while traceback is not None:
+        if (label := traceback.tb_frame.f_code.co_filename) in labels:
+            places.append((label, traceback.tb_lineno))
+        traceback = traceback.tb_next
+    if not places:
+        return f"{template.label}:?"
+    # The outermost frame is the `extends` tag itself, which explains nothing.
+    label, line = ([each for each in places[1:] if each[0] not in shipped] or places)[-1]
+    return f"{label}:{line}"
+
+
+def ignored_lines(template: Template) -> list[str]:
+    """Return a warning for each line of a valid template that has no effect because its file extends another one."""
+    return list(_ignored(_parsed(Sandbox(), template)))
 
 
 def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
@@ -142,85 +125,155 @@ def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
         yield piece
 
 
-class Sandbox(SandboxedEnvironment):
-    """Jinja's sandbox, with faster access to the attributes of servers and settings."""
-
-    def getattr(self, obj: Any, attribute: str) -> Any:  # noqa: ANN401  Jinja's signature
-        """Read an attribute for a template."""
-        if type(obj) in _OPEN and attribute[:1] != "_":
-            try:
-                return getattr(obj, attribute)
-            except AttributeError:
-                pass
-        return super().getattr(obj, attribute)
+def _named(match: re.Match[str]) -> str:
+    return NAMES_IN_TEMPLATE.get(match[1], match[1])
 
 
-def _environment(load: Callable[[str], tuple[str, str, None] | None], kind: type[Sandbox] = Sandbox) -> Sandbox:
-    """Return the Jinja environment of a template; `load` returns text and path of an included file by its name."""
-    environment = kind(
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-        keep_trailing_newline=True,
-        loader=FunctionLoader(load),
-    )
-    del environment.globals["lipsum"]  # random, and unbounded
-    del environment.filters["random"]
-    return environment
+@dataclass(frozen=True, slots=True)
+class _File:
+    label: str
+    tree: nodes.Template
+
+
+class _Loader(BaseLoader):
+    def __init__(self) -> None:
+        self.templates: dict[str, CompiledTemplate] = {}
+
+    def load(self, _environment: object, name: str, _globals: object = None) -> CompiledTemplate:  # type: ignore[override]
+        if name not in self.templates:
+            raise TemplateNotFound(name)
+        return self.templates[name]
 
 
 @lru_cache(maxsize=_KEPT)
-def _compiled(
-    label: str,
-    source: str,
-    parts: tuple[tuple[str, str, str], ...],
-    absent: tuple[tuple[str, str], ...],
-    kind: type[Sandbox],
-) -> CompiledTemplate:
-    texts = {name: (text, path) for name, text, path in parts}
-
-    def load(name: str) -> tuple[str, str, None] | None:
-        found = texts.get(name)
-        return None if found is None else (*found, None)
-
-    environment = _environment(load, kind)
-    code = _code(environment, source, label)
-    for text, path in texts.values():  # a mistake in a file is also found if no condition includes it yet
-        _code(environment, text, path)
-    for text, path in ((source, label), *texts.values()):
-        _check_references(environment, text, path, texts.keys(), dict(absent))
-    return CompiledTemplate.from_code(environment, code, environment.globals)
+def _compiled(template: Template, _uncompared: object, kind: type[Sandbox]) -> CompiledTemplate:
+    environment, loader = kind(), _Loader()
+    environment.loader = loader
+    files = _parsed(environment, template)
+    for file in files.values():
+        _check_references(file, files, dict(template.absent))
+    # Earlier releases accepted such lines in a template that extends a file of the user's; `rosterd check` warns.
+    if SHIPPED in files and (ignored := list(_ignored(files))):
+        raise TemplateError("\n".join(ignored))
+    for name, file in files.items():  # a mistake in a file is also found if no condition includes it yet
+        with _syntax_errors(file.label):
+            code = environment.compile(file.tree, name or None, file.label)
+        loader.templates[name] = CompiledTemplate.from_code(environment, code, environment.globals)
+    return loader.templates[_MAIN]
 
 
-def _check_references(
-    environment: SandboxedEnvironment, source: str, label: str, known: Collection[str], absent: Mapping[str, str]
-) -> None:
-    for reference in references(environment, source, label):
-        if reference.name not in known and not reference.is_optional:
-            why = absent.get(reference.name, "is not there")
-            raise TemplateError(
-                f"{label}:{reference.line}: {reference.name} {why}; it has to be in the folder of proxy.template_file"
-            )
+def _parsed(environment: Sandbox, template: Template) -> dict[str, _File]:
+    files = {}
+    for part in (Part(_MAIN, template.source, template.label), *template.parts):
+        with _syntax_errors(part.label):
+            files[part.name] = _File(part.label, environment.parse(part.source))
+    return files
 
 
-def _code(environment: SandboxedEnvironment, source: str, label: str) -> CodeType:
+@contextmanager
+def _syntax_errors(label: str) -> Iterator[None]:
     try:
-        return environment.compile(source, filename=label)
+        yield
     except TemplateSyntaxError as error:
         raise TemplateError(f"{label}:{error.lineno}: {error.message}") from error
     except (SyntaxError, RecursionError) as error:  # nested deeper than Python can follow
         raise TemplateError(f"{label}: cannot be compiled: {error}") from error
 
 
-def _named(match: re.Match[str]) -> str:
-    return NAMES_IN_TEMPLATE.get(match[1], match[1])
+@dataclass(frozen=True, slots=True)
+class _Reference:
+    """A name in an `include`, `import` or `extends`. It is optional with `ignore missing`, and in a list of names."""
+
+    name: str
+    place: str
+    is_optional: bool
+    is_base: bool
 
 
-def _place_of(template: Template, traceback: TracebackType | None) -> str:
-    """Return file and line of the innermost frame of the traceback that is in one of the template's files."""
-    label, line, labels = template.label, "?", template.labels
-    while traceback is not None:
-        if traceback.tb_frame.f_code.co_filename in labels:
-            label, line = traceback.tb_frame.f_code.co_filename, str(traceback.tb_lineno)
-        traceback = traceback.tb_next
-    return f"{label}:{line}"
+def _references(tree: nodes.Template, label: str) -> Iterator[_Reference]:
+    for node in tree.find_all((nodes.Extends, nodes.FromImport, nodes.Import, nodes.Include)):
+        place, given = f"{label}:{node.lineno}", getattr(node, "template", None)
+        is_base = isinstance(node, nodes.Extends)
+        hint = f"; {_EXTEND_SHIPPED}" if is_base else ""
+        items = given.items if isinstance(given, nodes.List | nodes.Tuple) else [given]
+        for item in items:
+            if not (isinstance(item, nodes.Const) and isinstance(name := item.value, str)):
+                raise TemplateError(
+                    f"{place}: the name of an included file has to be written out, such as "
+                    f'{{% include "parts/limits.cfg.j2" %}}, so that rosterd knows which files to watch{hint}'
+                )
+            if any(step in ("", ".", "..") for step in name.split("/")) or "\\" in name or "\0" in name:
+                raise TemplateError(
+                    f"{place}: {name!r} is not a path below the template's folder: "
+                    f"put the file there, and write its name without a leading '/' and without '.' and '..'{hint}"
+                )
+            is_optional = item is not given or (isinstance(node, nodes.Include) and node.ignore_missing)
+            yield _Reference(name, place, is_optional, is_base)
+
+
+def _check_references(file: _File, files: Mapping[str, _File], absent: Mapping[str, str]) -> None:
+    with _syntax_errors(file.label):
+        references = list(_references(file.tree, file.label))
+    for each in references:
+        if each.is_base and each.name in files and files[each.name].label == file.label:
+            raise TemplateError(f"{each.place}: {each.name} is this file itself; {_EXTEND_SHIPPED}")
+        if each.name not in files and not each.is_optional:
+            why, hint = absent.get(each.name, "is not there"), f"; {_EXTEND_SHIPPED}" if each.is_base else ""
+            raise TemplateError(
+                f"{each.place}: {each.name} {why}; it has to be in the folder of proxy.template_file{hint}"
+            )
+
+
+def _bases(name: str, files: Mapping[str, _File]) -> list[str]:
+    """Return the names of the files that a file extends, directly or through others."""
+    found, pending = list[str](), [name]
+    while pending:
+        file = files[pending.pop()]
+        for each in _references(file.tree, file.label):
+            if each.is_base and each.name in files and each.name not in found:
+                found.append(each.name)
+                pending.append(each.name)
+    return found
+
+
+def _ignored(files: Mapping[str, _File]) -> Iterator[str]:
+    """Yield what Jinja would drop without a word from the files that extend another one."""
+    for name, file in files.items():
+        body = file.tree.body
+        start = next((index for index, node in enumerate(body) if isinstance(node, nodes.Extends)), None)
+        if start is None:
+            continue
+        bases = _bases(name, files)
+        blocks = dict.fromkeys(block.name for base in bases for block in files[base].tree.find_all(nodes.Block))
+        for node in body[start + 1 :]:
+            for line, why in _dropped(node, blocks, is_nested=False):
+                yield f"{file.label}:{line}: {why}"
+        for block in file.tree.find_all(nodes.Block) if SHIPPED in bases else ():
+            for data in block.find_all(nodes.TemplateData) if block.name == "server_options" else ():
+                if line := _line_of(_COMMENT, data):
+                    why = "a # comment would hide the rest of the server line: write {# ... #} in server_options"
+                    yield f"{file.label}:{line}: {why}"
+
+
+def _dropped(node: nodes.Node, blocks: Collection[str], *, is_nested: bool) -> Iterator[tuple[int, str]]:
+    match node:
+        case nodes.Block() if node.name not in blocks:
+            yield node.lineno, f"the extended template has no block {node.name!r}; its blocks are {', '.join(blocks)}"
+        case nodes.Block() if is_nested:
+            yield node.lineno, f"block {node.name!r} ignores the condition or loop around it: move that into the block"
+        case nodes.Output():
+            lines = (
+                _line_of(_STATEMENT, each) if isinstance(each, nodes.TemplateData) else each.lineno
+                for each in node.nodes
+            )
+            if line := next(filter(None, lines), 0):
+                yield line, f"a line outside any block is ignored: move it into one of {', '.join(blocks)}"
+        case nodes.If() | nodes.For() | nodes.With():
+            for child in node.iter_child_nodes():
+                yield from _dropped(child, blocks, is_nested=True)
+
+
+def _line_of(pattern: re.Pattern[str], text: nodes.TemplateData) -> int:
+    """Return the line of the first match in a template's literal text; 0 without one."""
+    found = pattern.search(text.data)
+    return text.lineno + text.data.count("\n", 0, found.start()) if found else 0
