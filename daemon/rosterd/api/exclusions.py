@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from rosterd.api import schema
 from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
 from rosterd.model import Member
-from rosterd.policy import Decision
+from rosterd.policy import Category, Decision
 from rosterd.reconcile.report import Report
 
 MAX_NAMES = 20
@@ -14,24 +16,29 @@ MAX_NAMES = 20
 
 def displaced_answer(decision: Decision) -> list[schema.Displaced]:
     """Return the servers whose address and port another server has."""
-    return [{"service": each.service, "server": each.name, "by": each.by} for each in decision.displaced]
+    return [
+        {"service": each.service, "server": each.name, "by": each.by} for each in decision.excluded[Category.DISPLACED]
+    ]
 
 
 def barred_answer(decision: Decision) -> list[schema.Barred]:
     """Return the servers whose address or port is not allowed."""
-    return [{"service": each.service, "server": each.name, "reason": each.reason} for each in decision.barred]
+    return [
+        {"service": each.service, "server": each.name, "reason": each.reason}
+        for each in decision.excluded[Category.BARRED]
+    ]
 
 
 def full_answer(decision: Decision) -> list[schema.Full]:
     """Return the services that more members match than they may have servers."""
     return [
         {
-            "service": each.service,
-            "max_servers": each.max_servers,
-            "left_out": len(each.left_out),
-            "names": list(each.left_out[:MAX_NAMES]),
+            "service": service,
+            "max_servers": next(iter(left_out.values())).max_servers,
+            "left_out": len(left_out),
+            "names": list(islice(left_out, MAX_NAMES)),
         }
-        for each in decision.full
+        for service, left_out in decision.left_out.items()
     ]
 
 
@@ -39,7 +46,7 @@ def damped_answer(decision: Decision, report: Report) -> list[schema.Damped]:
     """Return the servers that wait because their members change too often."""
     return [
         {"service": each.service, "server": each.name, "for_s": max(0.0, -report.age_s(each.until))}
-        for each in decision.damped
+        for each in decision.excluded[Category.DAMPED]
     ]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
@@ -124,24 +125,11 @@ def _of_service(report: Report, decision: Decision, service: ServiceSettings, na
 def _left_out(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Stage:
     """Return the rule by which a member that matches a service has no server there."""
     key = service.name, name
-    for barred in decision.barred:
-        if (barred.service, barred.name) == key:
-            remedy = "if it is one of yours, add its network to policy.networks or its port to policy.own_ports"
-            return _fails("address", barred.reason, remedy=remedy, setting="policy.networks", service=key[0])
-    for damped in decision.damped:
-        if (damped.service, damped.name) == key:
-            text = f"it changes too often, and waits {max(0, round(damped.until - report.now))} s more"
-            remedy = "find out why its agent joins and leaves, or its tags change"
-            return _fails("damping", text, remedy=remedy, setting="policy.flap_limit", service=key[0])
-    for lost in decision.displaced:
-        if (lost.service, lost.name) == key:
-            remedy = "give one of the two another port, by the tag `port`"
-            return _fails("endpoint", f"{lost.by} has its address and port", remedy=remedy, service=key[0])
-    for full in decision.full:
-        if full.service == key[0] and name in full.left_out:
-            text = f"{full.service} has its {full.max_servers} servers"
-            remedy = "raise services.max_servers"
-            return _fails("room", text, remedy=remedy, setting="services.max_servers", service=key[0])
+    # The last rule removed the server: an earlier one may have let it keep its line.
+    if found := next((each for each in reversed(decision.exclusions) if (each.service, each.name) == key), None):
+        kind, left_s = found.kind, max(0.0, found.until - report.now)
+        text = found.reason if math.isinf(left_s) else f"{found.reason}, for another {left_s:.0f} s"
+        return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
     entry = report.table.entries[name]
     if entry.status in (Status.FAILED, Status.UNSEEN):
         text = f"no longer kept: {entry.status.value} for {round(report.now - entry.since)} s"

@@ -46,6 +46,7 @@ services. `incremental` passes only those members that a change concerns; `other
 """
 
 from rosterd.policy.decision import NO_DECISION, Decision, decide
+from rosterd.policy.exclusions import Category, Exclusion
 from rosterd.policy.hold import Held, end_of
 from rosterd.policy.inputs import (
     Own,
@@ -56,16 +57,14 @@ from rosterd.policy.inputs import (
     answers_in,
     inherited_lines,
 )
-from rosterd.policy.rules import LARGEST_ID, Barred, Damped, Displaced, Full
+from rosterd.policy.rules import LARGEST_ID
 
 __all__ = [
     "LARGEST_ID",
     "NO_DECISION",
-    "Barred",
-    "Damped",
+    "Category",
     "Decision",
-    "Displaced",
-    "Full",
+    "Exclusion",
     "Held",
     "Own",
     "PolicyInput",

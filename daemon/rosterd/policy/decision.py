@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
@@ -10,9 +10,10 @@ from typing import Final
 from rosterd.members.table import Table
 from rosterd.model import Backend, Quarantined, ServerKey, Status
 from rosterd.policy.candidates import Ports, Taken, matching_members
+from rosterd.policy.exclusions import TRACKS_ABSENT, Category, Exclusion
 from rosterd.policy.hold import DRAINED, Held, isolation, next_end
 from rosterd.policy.inputs import PolicyInput, ServersByBackend
-from rosterd.policy.rules import Barred, Damped, Displaced, Full, Lineup, Rules, reasons_in
+from rosterd.policy.rules import Rules
 from rosterd.settings import PolicySettings, ServiceSettings
 
 # Tracking: servers that have the health of the same member's server in another service (`track` in the template).
@@ -50,10 +51,7 @@ class Decision:
 
     backends: tuple[Backend, ...]
     held: tuple[Held, ...]
-    displaced: tuple[Displaced, ...]
-    damped: tuple[Damped, ...]
-    barred: tuple[Barred, ...]
-    full: tuple[Full, ...]
+    exclusions: tuple[Exclusion, ...]
     quarantined: tuple[Quarantined, ...]
     guard: str
     guard_overridden: str
@@ -73,6 +71,19 @@ class Decision:
         return found
 
     @cached_property
+    def excluded(self) -> Mapping[Category, Sequence[Exclusion]]:
+        """The exclusions of each category."""
+        return {key: [each for each in self.exclusions if each.kind.category is key] for key in Category}
+
+    @cached_property
+    def left_out(self) -> Mapping[str, Mapping[str, Exclusion]]:
+        """The members that each full service has no room for."""
+        found: dict[str, dict[str, Exclusion]] = {}
+        for each in self.excluded[Category.FULL]:
+            found.setdefault(each.service, {})[each.name] = each
+        return found
+
+    @cached_property
     def taken(self) -> Mapping[str, Taken]:
         """What the servers of each service have taken, so that no other one gets it."""
         return {backend.service: Taken.of(backend.servers) for backend in self.backends}
@@ -87,10 +98,12 @@ class Decision:
         vars(self)["taken"] = taken
         if self.held is past.held:
             vars(self).update(holds=past.holds, loose_holds=past.loose_holds)
+        if self.exclusions is past.exclusions:
+            vars(self).update(excluded=past.excluded, left_out=past.left_out)
         return self
 
 
-NO_DECISION: Final = Decision((), (), (), (), (), (), (), guard="", guard_overridden="", review_at=None)
+NO_DECISION: Final = Decision((), (), (), (), guard="", guard_overridden="", review_at=None)
 """What holds before the first decision."""
 
 
@@ -104,23 +117,22 @@ def decide(
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
     matching = matching_members(table.entries, ports.matching)
     backends: list[Backend] = []
-    lineups: list[Lineup] = []
+    held: list[Held] = []
+    exclusions: list[Exclusion] = []
     for service in ports.matching.services:
         names = dict.fromkeys((*matching.get(service.name, ()), *view.served.get(service.name, ())))
-        lineups.append(lineup := rules.lineup(service, names))
+        lineup = rules.lineup(service, names)
         backends.append(Backend(service.name, lineup.servers))
-    found = reasons_in(lineups)
+        held += lineup.held
+        exclusions += lineup.exclusions
     decision = Decision(
         backends=tuple(backends),
-        held=found.held,
-        displaced=found.displaced,
-        damped=found.damped,
-        barred=found.barred,
-        full=found.full,
+        held=tuple(held),
+        exclusions=tuple(exclusions),
         quarantined=_quarantined(table),
         guard=reason if guarded else "",
         guard_overridden="" if guarded else reason,
-        review_at=next_end(found.held, found.damped, limits, now),
+        review_at=next_end(held, exclusions, limits, now),
     )
     return _without_untracked(decision, rules) if view.tracked_services else decision
 
@@ -137,15 +149,15 @@ def _without_untracked(decision: Decision, rules: Rules) -> Decision:
         decision,
         backends=tuple(_without(backend, alone) for backend in decision.backends),
         held=held,
-        barred=(*decision.barred, *(_barred_by_tracking(key, view) for key in sorted(alone - kept))),
-        review_at=next_end(held, decision.damped, rules.limits, rules.now),
+        exclusions=(*decision.exclusions, *(_barred_by_tracking(key, view) for key in sorted(alone - kept))),
+        review_at=next_end(held, decision.exclusions, rules.limits, rules.now),
     )
 
 
-def _barred_by_tracking(key: ServerKey, view: PolicyInput) -> Barred:
+def _barred_by_tracking(key: ServerKey, view: PolicyInput) -> Exclusion:
     service, name = key
     tracked = f"{view.tracked_services[service]}/{name}"
-    return Barred(service, name, f"the template has it track {tracked}, which is not served")
+    return Exclusion(TRACKS_ABSENT, service, name, f"the template has it track {tracked}, which is not served")
 
 
 def _without(backend: Backend, keys: Container[ServerKey]) -> Backend:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Protocol
 
 from rosterd.members.table import Table
 from rosterd.model import Entry, Status
 from rosterd.model.layered import plain
+from rosterd.policy.exclusions import Exclusion
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import PolicySettings
 
@@ -103,20 +104,12 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None
     return hold.since + (limits.max_hold_s if answers else limits.hold_s)
 
 
-class Waiting(Protocol):
-    """A server that waits until a time."""
-
-    @property
-    def until(self) -> float:
-        """The end of the wait."""
-
-
-def next_end(held: Iterable[Held], damped: Iterable[Waiting], limits: PolicySettings, now: float) -> float | None:
+def next_end(held: Iterable[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
     """Return when the next of these ends; None if none does. In between, health decides, and has a timer of its own."""
     spans = {QUARANTINED: (limits.quarantine_hold_s,), OVERDUE: (), LEFT: (), DRAINED: ()}
     usual = (limits.hold_s, limits.max_hold_s)
     ends = [hold.since + span for hold in held for span in spans.get(hold.why, usual)]
-    return min((end for end in (*ends, *(each.until for each in damped)) if end > now), default=None)
+    return min((end for end in (*ends, *(each.until for each in exclusions)) if now < end < math.inf), default=None)
 
 
 _AWAY = (Status.FAILED, Status.UNSEEN)

@@ -23,9 +23,10 @@ from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerK
 from rosterd.model.layered import changed_keys
 from rosterd.policy.candidates import Others, OthersConcerned, Ports, Taken
 from rosterd.policy.decision import Decision
+from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
 from rosterd.policy.hold import Held, isolation, next_end
 from rosterd.policy.inputs import PolicyInput
-from rosterd.policy.rules import Damped, Full, Lineup, Rules, reasons_in
+from rosterd.policy.rules import Lineup, Rules
 from rosterd.settings import PolicySettings, ServiceSettings
 
 
@@ -58,7 +59,7 @@ def decide_changes(
         concerned.setdefault(key[0], set()).add(key[1])
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
     backends, taken, lineups = list(past.decision.backends), dict(past.decision.taken), list[Lineup]()
-    full = {each.service: each for each in past.decision.full}
+    full = past.decision.left_out
     for place, service in enumerate(ports.matching.services):
         if service.name not in concerned and service.name not in full:
             continue
@@ -69,20 +70,19 @@ def decide_changes(
         except OthersConcerned:
             return None
         backends[place], taken[service.name] = _after(backend, before, names, lineup.servers)
-    found = reasons_in(lineups)
-    held = _held_after(past.decision, concerned, found.held)
+    held = _held_after(past.decision, concerned, tuple(hold for lineup in lineups for hold in lineup.held))
+    exclusions = tuple(chain.from_iterable(lineup.exclusions for lineup in lineups))
+    if exclusions == past.decision.exclusions:
+        exclusions = past.decision.exclusions  # later stages compare by identity
     return replace(
         past.decision,
         backends=tuple(backends),
         held=held,
-        displaced=found.displaced,
-        damped=found.damped,
-        barred=found.barred,
-        full=found.full,
+        exclusions=exclusions,
         quarantined=_quarantined(past.decision.quarantined, table, changed),
         guard=reason if guarded else "",
         guard_overridden="" if guarded else reason,
-        review_at=_review_at(past.decision, held, found.damped, limits, now),
+        review_at=_review_at(past.decision, held, exclusions, limits, now),
     ).following(past.decision, taken)
 
 
@@ -114,11 +114,11 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
     """Yield the servers that a rule treats in a special way, apart from those whose hold has a time."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
-    yield from ((damped.service, damped.name) for damped in decision.damped)
-    yield from ((barred.service, barred.name) for barred in decision.barred)
-    for loser in decision.displaced:
-        yield loser.service, loser.name
-        yield loser.service, loser.by
+    for category, exclusions in decision.excluded.items():
+        for each in () if category is Category.FULL else exclusions:  # `_lineup` decides when to look at those again
+            yield each.service, each.name
+            if each.by:
+                yield each.service, each.by
     yield from past.view.by_hand
     yield from view.by_hand
 
@@ -144,11 +144,11 @@ def _ended_holds(
 
 
 def _review_at(
-    past: Decision, held: tuple[Held, ...], damped: tuple[Damped, ...], limits: PolicySettings, now: float
+    past: Decision, held: tuple[Held, ...], exclusions: tuple[Exclusion, ...], limits: PolicySettings, now: float
 ) -> float | None:
     """Return when time alone may change the decision: as before while the same servers wait."""
-    is_same = held is past.held and damped == past.damped and (past.review_at is None or now < past.review_at)
-    return past.review_at if is_same else next_end(held, damped, limits, now)
+    is_same = held is past.held and exclusions is past.exclusions and (past.review_at is None or now < past.review_at)
+    return past.review_at if is_same else next_end(held, exclusions, limits, now)
 
 
 def _held_after(past: Decision, concerned: Mapping[str, set[str]], new: tuple[Held, ...]) -> tuple[Held, ...]:
@@ -177,7 +177,12 @@ def _matches(past: Past, table: Table, ports: Ports, view: PolicyInput, changed:
 
 
 def _lineup(
-    rules: Rules, service: ServiceSettings, names: set[str], backend: Backend, taken: Taken, full: Full | None
+    rules: Rules,
+    service: ServiceSettings,
+    names: set[str],
+    backend: Backend,
+    taken: Taken,
+    full: Mapping[str, Exclusion] | None,
 ) -> Lineup:
     """Return the servers of the concerned members, whose `names` grow by those that a full service may take now."""
     enough = max(1, service.min_servers)
@@ -186,19 +191,21 @@ def _lineup(
     if full is None:
         return lineup
     if others.answering >= enough and _stays_full(full, names, backend, lineup, rules.view):
-        return replace(lineup, full=(full,))
-    names.update(full.left_out)
+        return replace(lineup, exclusions=(*lineup.exclusions, *full.values()))
+    names.update(full)
     return rules.lineup(service, names, Others.beside(frozenset(names), backend, taken, rules.view, enough))
 
 
-def _stays_full(full: Full, names: set[str], backend: Backend, lineup: Lineup, view: PolicyInput) -> bool:
+def _stays_full(
+    full: Mapping[str, Exclusion], names: set[str], backend: Backend, lineup: Lineup, view: PolicyInput
+) -> bool:
     """Return whether a service certainly keeps its servers, each at its place, and leaves out the same members."""
     served, service = backend.by_name, backend.service
     return (
-        not lineup.full
+        not any(each.kind is SERVICE_FULL for each in lineup.exclusions)
         and {name: served[name].endpoint for name in names if name in served}
         == {server.name: server.endpoint for server in lineup.servers}
-        and names.isdisjoint(full.left_out)
+        and full.keys().isdisjoint(names)
         and not any(view.has_never_passed(service, name) for name in served)  # such a server gives way to some others
     )
 

@@ -11,6 +11,7 @@ from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
 from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status
 from rosterd.policy.candidates import NO_OTHERS, Candidate, Others, OthersConcerned, Ports, candidates, endpoint_of
+from rosterd.policy.exclusions import LOCAL_PORT, NAME_IN_TEMPLATE, OUTSIDE_NETWORKS, OWN_LISTENER, Exclusion, Kind
 from rosterd.policy.hold import LEFT, OVERDUE, Held, Holding
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.settings import PolicySettings, ServiceSettings
@@ -24,18 +25,9 @@ from rosterd.settings import PolicySettings, ServiceSettings
 # the member is admitted, unless it is damped strictly.
 
 
-@dataclass(frozen=True, slots=True)
-class Damped:
-    """A server that is not served, or not as its tags say, until a time, because its member flaps."""
-
-    service: str
-    name: str
-    until: float
-
-
 def admitted(
     service: str, wanted: list[Candidate], served: Mapping[str, Server], view: PolicyInput, others: Others = NO_OTHERS
-) -> tuple[list[Candidate], list[Damped]]:
+) -> tuple[list[Candidate], list[Exclusion]]:
     """Return the candidates that are admitted, and the damped ones. A member that flaps is better than no server."""
     inside: list[Candidate] = []
     outside: list[Candidate] = []
@@ -53,7 +45,7 @@ def admitted(
         inside += (each for each in outside if each.server.name not in view.strictly_damped_until)
     lines = {each.server.name: each.server for each in inside}
     damped = [each.server.name for each in wanted if lines.get(each.server.name) != each.server]
-    return inside, [Damped(service, name, ends[name]) for name in damped]
+    return inside, [Exclusion.flapping(service, name, ends[name]) for name in damped]
 
 
 def _kept(server: Server, line: Server | None) -> Server | None:
@@ -65,32 +57,23 @@ def _kept(server: Server, line: Server | None) -> Server | None:
     return replace(server, weight=line.weight) if server.weight > 0 else server
 
 
-@dataclass(frozen=True, slots=True)
-class Barred:
-    """A server that is not served because of its address and port, its name, or the server that it would track."""
-
-    service: str
-    name: str
-    reason: str
-
-
 def split_barred(
-    service: str, wanted: Iterable[Candidate], view: PolicyInput, limits: PolicySettings
-) -> tuple[list[Candidate], list[Barred]]:
-    """Return the candidates that may be served, and the barred servers with the reasons."""
-    rules = _Rules.of(service, view, limits)
+    service: str, wanted: Iterable[Candidate], check: Callable[[Server], tuple[Kind, str] | None]
+) -> tuple[list[Candidate], list[Exclusion]]:
+    """Apply a rule that looks at one server at a time; `check` returns kind and reason if it excludes the server."""
     allowed: list[Candidate] = []
-    barred: list[Barred] = []
+    barred: list[Exclusion] = []
     for candidate in wanted:
-        if reason := rules.bar_reason(candidate.server):
-            barred.append(Barred(service, candidate.server.name, reason))
+        if found := check(candidate.server):
+            kind, reason = found
+            barred.append(Exclusion(kind, service, candidate.server.name, reason))
         else:
             allowed.append(candidate)
     return allowed, barred
 
 
 @dataclass(frozen=True, slots=True)
-class _Rules:
+class AddressRules:
     """The rules for the servers of one service.
 
     There may be thousands of servers, and Python hashes and compares addresses slowly. So the numbers of addresses are
@@ -105,7 +88,7 @@ class _Rules:
     networks: tuple[tuple[int, int, int], ...]
 
     @classmethod
-    def of(cls, service: str, view: PolicyInput, limits: PolicySettings) -> _Rules:
+    def of(cls, service: str, view: PolicyInput, limits: PolicySettings) -> AddressRules:
         return cls(
             own=view.own,
             own_numbers=frozenset(map(int, view.own.addresses)),
@@ -117,24 +100,29 @@ class _Rules:
             ),
         )
 
-    def bar_reason(self, server: Server) -> str:
-        """Return why this server may not be served under its name or at its address; empty if it may."""
+    def check(self, server: Server) -> tuple[Kind, str] | None:
+        """Return why this server may not be served under its name or at its address; None if it may."""
         if server.name in self.names_of_template:
-            return "the template has a server of its own by this name: rename one of the two"
+            return NAME_IN_TEMPLATE, "the template has a server of its own by this name: rename one of the two"
         address, port = server.address, server.port
         target = effective_address(address)
         if port in self.own_ports and (target, port) in self.own:
-            return f"{_shown(address)} port {port} is the balancer's own"
+            return OWN_LISTENER, f"{_shown(address)} port {port} is the balancer's own"
         # An IPv6 address with the number of an IPv4 address contains that one, which is its target then.
         if int(target) in self.own_numbers and not target.is_loopback and port not in self.allowed_ports:
-            return f"{_shown(address)} is this machine's own address: policy.own_ports does not name port {port}"
+            reason = f"{_shown(address)} is this machine's own address: policy.own_ports does not name port {port}"
+            return LOCAL_PORT, reason
+        return self._check_network(address, target)
+
+    def _check_network(self, address: Address, target: Address) -> tuple[Kind, str] | None:
         if not self.networks:
-            is_local = target.is_loopback
-            return f"address {_shown(address)} is loopback, which policy.networks does not name" if is_local else ""
+            if target.is_loopback:
+                return OUTSIDE_NETWORKS, f"address {_shown(address)} is loopback, which policy.networks does not name"
+            return None
         version, number = address.version, int(address)
         if any(version == each and number & mask == first for each, first, mask in self.networks):
-            return ""
-        return f"address {address} is in none of policy.networks"
+            return None
+        return OUTSIDE_NETWORKS, f"address {address} is in none of policy.networks"
 
 
 def _shown(address: Address) -> str:
@@ -155,22 +143,13 @@ NEVER_SERVED: Final = 2**31
 """Rank of a server in a place in which it never served: after all servers that did."""
 
 
-@dataclass(frozen=True, slots=True)
-class Displaced:
-    """A server that is not served because `by` has its address and port."""
-
-    service: str
-    name: str
-    by: str
-
-
 def one_per_endpoint(
     service: str,
     wanted: Sequence[Candidate],
     served: Mapping[str, Server],
     history: EndpointUses,
     others: Others = NO_OTHERS,
-) -> tuple[list[Candidate], list[Displaced]]:
+) -> tuple[list[Candidate], list[Exclusion]]:
     """Return the candidates that serve, ordered by name, and those whose address and port another server has.
 
     A spare that loses its place is not reported: it would have been removed anyway. Raises `OthersConcerned` if one of
@@ -200,22 +179,22 @@ def one_per_endpoint(
 
     owners: dict[tuple[Address, int], str] = {}
     winners: list[Candidate] = []
-    losers: list[Displaced] = []
+    losers: list[Exclusion] = []
     for candidate in sorted(wanted, key=rank):
         name = candidate.server.name
         owner = owners.setdefault(_place(candidate.server), name)
         if owner == name:
             winners.append(candidate)
         elif not candidate.is_spare:
-            losers.append(Displaced(service, name, owner))
+            losers.append(Exclusion.conflict(service, name, owner))
     return sorted(winners, key=_name), losers
 
 
 def without_replaced(
     service: ServiceSettings, wanted: Iterable[Candidate], table: Table, ports: Ports
-) -> tuple[list[Candidate], list[Displaced]]:
+) -> tuple[list[Candidate], list[Exclusion]]:
     """Return the candidates without those whose address has passed to a member that does not serve there."""
-    kept, losers = list[Candidate](), list[Displaced]()
+    kept, losers = list[Candidate](), list[Exclusion]()
     for candidate in wanted:
         server = candidate.server
         neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != server.name)
@@ -224,7 +203,7 @@ def without_replaced(
         if successor is None:
             kept.append(candidate)
         else:
-            losers.append(Displaced(service.name, server.name, successor))
+            losers.append(Exclusion.conflict(service.name, server.name, successor))
     return kept, losers
 
 
@@ -274,15 +253,6 @@ _NEW: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Full:
-    """A service with more candidates than `max_servers`; `left_out` are the names of those that are not served."""
-
-    service: str
-    max_servers: int
-    left_out: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class Maximum:
     """The maximum of one service, with its present lines and its members.
 
@@ -296,8 +266,8 @@ class Maximum:
     view: PolicyInput
     others: Others = NO_OTHERS
 
-    def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Full]]:
-        """Return the candidates within the maximum, in their order, and a `Full` if some are left out.
+    def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Exclusion]]:
+        """Return the candidates within the maximum, in their order, and those that are left out.
 
         Raises `OthersConcerned` if one of the others may have to go instead.
         """
@@ -308,9 +278,9 @@ class Maximum:
         inside = {each.server.name for each in first[:free]}
         if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in first[free:]):
             raise OthersConcerned  # one of these may precede one of the others
-        left_out = tuple(sorted(each.server.name for each in first[free:]))
+        left_out = sorted(each.server.name for each in first[free:])
         kept = [each for each in candidates if each.server.name in inside]
-        return kept, [Full(self.service, self.max_servers, left_out)]
+        return kept, [Exclusion.service_full(self.service, name, self.max_servers) for name in left_out]
 
     def _rank(self, candidate: Candidate) -> tuple[int, float, str]:
         name = candidate.server.name
@@ -439,22 +409,7 @@ class Lineup:
 
     servers: tuple[Server, ...]
     held: tuple[Held, ...]
-    displaced: tuple[Displaced, ...]
-    damped: tuple[Damped, ...]
-    barred: tuple[Barred, ...]
-    full: tuple[Full, ...]
-
-
-def reasons_in(lineups: Collection[Lineup]) -> Lineup:
-    """Return the reasons of all services in one lineup, without the servers."""
-    return Lineup(
-        servers=(),
-        held=tuple(each for lineup in lineups for each in lineup.held),
-        displaced=tuple(each for lineup in lineups for each in lineup.displaced),
-        damped=tuple(each for lineup in lineups for each in lineup.damped),
-        barred=tuple(each for lineup in lineups for each in lineup.barred),
-        full=tuple(each for lineup in lineups for each in lineup.full),
-    )
+    exclusions: tuple[Exclusion, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -478,7 +433,7 @@ class Rules:
         entries = (self.table.entries[each] for each in names if each in self.table.entries)
         found = candidates(entries, service, served, holding, self.ports)
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
-        allowed, barred = split_barred(name, wanted, view, self.limits)
+        allowed, barred = split_barred(name, wanted, AddressRules.of(name, view, self.limits).check)
         spares = [each for each in allowed if each.is_spare]
         inside, damped = admitted(name, [each for each in allowed if not each.is_spare], served, view, others)
         rivals, displaced = one_per_endpoint(name, [*inside, *spares], served, view.history, others)
@@ -490,10 +445,7 @@ class Rules:
         return Lineup(
             servers=tuple(_as_set_by_hand(name, numbered, view.by_hand)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
-            displaced=(*replaced, *displaced),
-            damped=tuple(damped),
-            barred=tuple(barred),
-            full=tuple(full),
+            exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
 
 

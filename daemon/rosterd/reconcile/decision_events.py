@@ -6,14 +6,15 @@ The pure modules return facts; here they become log events, each once. Names are
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias, TypeVar
+from itertools import islice
+from typing import Final, TypeAlias
 
 import structlog
 
 from rosterd.hold_reasons import REASONS
 from rosterd.members.table import Table
 from rosterd.model import AdminState, Backend, Member, ServerKey
-from rosterd.policy import Barred, Damped, Decision, Displaced, Full, Held
+from rosterd.policy import NO_DECISION, Category, Decision, Exclusion, Held
 from rosterd.reconcile.state import Reachability
 from rosterd.settings import Settings
 from rosterd.telemetry.events import MAX_LISTED, split_groups
@@ -23,8 +24,7 @@ log = structlog.get_logger(__name__)
 MAX_REASONS: Final = 5
 """Maximum number of different reasons in one event: each may name an address."""
 
-_AboutServer: TypeAlias = Held | Barred | Displaced | Damped
-_Fact = TypeVar("_Fact")
+_AboutServer: TypeAlias = Held | Exclusion
 
 
 def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
@@ -74,12 +74,15 @@ def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held
 
     `kept_for_s` gives the seconds after which a kept server is removed, None if no time ends that.
     """
+    old = old or NO_DECISION
     _log_guard(old, new)
-    _log_kept(old.held if old else (), new.held, kept_for_s)
-    _log_barred(old.barred if old else (), new.barred)
-    _log_full(old.full if old else (), new.full)
-    _log_damped(old.damped if old else (), new.damped)
-    _log_displaced(old.displaced if old else (), new.displaced)
+    _log_kept(old.held, new.held, kept_for_s)
+    if old.exclusions is not new.exclusions:
+        before, after = old.excluded, new.excluded
+        _log_barred(before[Category.BARRED], after[Category.BARRED])
+        _log_full(old.left_out, new.left_out)
+        _log_damped(before[Category.DAMPED], after[Category.DAMPED])
+        _log_displaced(before[Category.DISPLACED], after[Category.DISPLACED])
 
 
 def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
@@ -135,7 +138,7 @@ def _service_and_reason(hold: Held) -> tuple[str, str]:
     return hold.service, hold.why
 
 
-def _log_barred(before: Sequence[Barred], after: Sequence[Barred]) -> None:
+def _log_barred(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None:
     many, single = split_groups(_new_in(before, after), _service_of)
     for service, found in many.items():
         log.warning(
@@ -149,7 +152,7 @@ def _log_barred(before: Sequence[Barred], after: Sequence[Barred]) -> None:
         log.warning("server.barred", service=out.service, server=out.name, reason=out.reason)
 
 
-def _log_displaced(before: Sequence[Displaced], after: Sequence[Displaced]) -> None:
+def _log_displaced(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None:
     many, single = split_groups(_new_in(before, after), _service_of)
     for service, found in many.items():
         by = [each.by for each in found[:MAX_LISTED]]
@@ -158,25 +161,22 @@ def _log_displaced(before: Sequence[Displaced], after: Sequence[Displaced]) -> N
         log.warning("server.displaced", service=lost.service, server=lost.name, by=lost.by)
 
 
-def _log_full(before: Sequence[Full], after: Sequence[Full]) -> None:
-    were, are = ({each.service: each for each in some} for some in (before, after))
+def _log_full(were: Mapping[str, Mapping[str, Exclusion]], are: Mapping[str, Mapping[str, Exclusion]]) -> None:
     for service in sorted(are.keys() - were.keys()):
-        full = are[service]
+        left_out = are[service]
         log.warning(
             "service.filled",
             service=service,
-            max_servers=full.max_servers,
-            left_out=len(full.left_out),
-            names=list(full.left_out[:MAX_LISTED]),
+            max_servers=next(iter(left_out.values())).max_servers,
+            left_out=len(left_out),
+            names=list(islice(left_out, MAX_LISTED)),
             effect="the members that came last do not serve",
         )
     for service in sorted(were.keys() - are.keys()):
         log.info("service.has_room", service=service)
 
 
-def _log_damped(before: Sequence[Damped], after: Sequence[Damped]) -> None:
-    if before is after:
-        return
+def _log_damped(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None:
     were, are = ({(each.service, each.name): each for each in some} for some in (before, after))
     many, single = split_groups([are[key] for key in sorted(are.keys() - were.keys())], _service_of)
     for service, found in many.items():
@@ -201,8 +201,8 @@ def _log_damped(before: Sequence[Damped], after: Sequence[Damped]) -> None:
         log.info("server.admitted", service=each.service, server=each.name)
 
 
-def _log_guard(old: Decision | None, new: Decision) -> None:
-    before, overridden = (old.guard, old.guard_overridden) if old else ("", "")
+def _log_guard(old: Decision, new: Decision) -> None:
+    before, overridden = old.guard, old.guard_overridden
     if new.guard_overridden and not overridden:
         log.warning(
             "guard.overridden",
@@ -250,10 +250,8 @@ def _by_server(held: Iterable[Held]) -> dict[ServerKey, Held]:
     return {(hold.service, hold.name): hold for hold in held}
 
 
-def _new_in(before: Sequence[_Fact], after: Sequence[_Fact]) -> Sequence[_Fact]:
+def _new_in(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> Sequence[Exclusion]:
     """Return the facts that were not there before."""
-    if before is after:
-        return ()
     known = set(before)
     return [each for each in after if each not in known]
 

@@ -16,7 +16,7 @@ from rosterd.members.table import Table
 from rosterd.members.validation import TagRules, parse_member
 from rosterd.model import AdminState, Entry, MemberRecord, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy import Decision, Own, PolicyInput, ServersByBackend
+from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBackend
 from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
@@ -124,12 +124,15 @@ def _values(moment: Moment) -> Mapping[str, _Values]:
     return by_service | {name: {"": each} for name, each in sections.items()}
 
 
+_RECORDED_AS = {Category.BARRED: "{0.reason}", Category.DAMPED: "damped", Category.DISPLACED: "{0.by} has its port"}
+"""Part of the file format: a replay compares these words. Members of a full service have no recorded reason."""
+
+
 def reasons_of(decision: Decision) -> Mapping[ServerKey, str]:
     """Return why servers are there or not, for those that need a reason."""
     reasons = {(held.service, held.name): f"kept: {held.why}" for held in decision.held}
-    reasons |= {(out.service, out.name): out.reason for out in decision.barred}
-    reasons |= {(out.service, out.name): "damped" for out in decision.damped}
-    reasons |= {(out.service, out.name): f"{out.by} has its port" for out in decision.displaced}
+    for category, words in _RECORDED_AS.items():
+        reasons |= {(each.service, each.name): words.format(each) for each in decision.excluded[category]}
     return reasons
 
 

@@ -75,11 +75,11 @@ REASONS = {
     ),
     "address": (
         report(record("web-1", "192.0.2.1")),
-        "address 192.0.2.1 is in none of policy.networks: if it is one of yours, add",
+        "address 192.0.2.1 is in none of policy.networks: if the node is yours, add",
     ),
-    "endpoint": (report(record("a"), WEB), "a has its address and port: give one of the two another port"),
-    "damping": (report(*OTHERS, WEB, view=FLAPS), "it changes too often, and waits 40 s more: find out why"),
-    "room": (report(*OTHERS, WEB), "nodes has its 2 servers: raise services.max_servers"),
+    "endpoint": (report(record("a"), WEB), "a has the same address and port: give one of the two another port"),
+    "damping": (report(*OTHERS, WEB, view=FLAPS), "damped for flapping, for another 40 s: find out why"),
+    "room": (report(*OTHERS, WEB), "the service is full (max_servers = 2): raise services.max_servers"),
     "drain": (report(record("web-1", state="drain")), "its tag state is drain: `rosterd ready web-1`"),
     "manual state": (report(WEB, view=MANUAL), "maint was set on HAProxy: `set server nodes/web-1 state ready` there"),
     "weight": (report(record("web-1", weight="0")), "its weight is 0: set the tag `weight`, or services.weight"),
@@ -135,7 +135,11 @@ def with_a_failed_server() -> Report:
     ("found", "what_if", "reason"),
     [
         (report(*OTHERS, WEB), "services.max_servers=3", ""),
-        (report(*OTHERS, WEB), "services.max_servers = 1", "nodes has its 1 servers: raise services.max_servers"),
+        (
+            report(*OTHERS, WEB),
+            "services.max_servers = 1",
+            "the service is full (max_servers = 1): raise services.max_servers",
+        ),
         (report(record("web-1", "192.0.2.1")), 'policy.networks=["192.0.2.0/24"]', ""),
         (report(WEB), 'policy.networks=["192.0.2.0/24"]', "address 10.0.0.1 is in none of policy.networks"),
         (report(record("web-1", role="shop")), 'services.match={role="shop"}', ""),

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.model import AdminState, MemberRecord
-from rosterd.policy import Damped, Decision, PolicyInput, decide
+from rosterd.policy import Category, Decision, Exclusion, PolicyInput, decide
 from tests.support.deciding import LIMITS, NODES, VIEW, names, server, web
 from tests.support.members import record, table_of
 
@@ -44,23 +44,23 @@ class TestFlapping:
         """The report has the end of the damping, and the decision is reviewed then."""
         decision = self.decided(web(1), web(2), served=["web-2"])
         assert names(decision) == ["web-2"]
-        assert decision.damped == (Damped("nodes", "web-1", 50.0),)
+        assert decision.exclusions == (Exclusion.flapping("nodes", "web-1", 50.0),)
         assert decision.review_at == 50.0
 
     def test_damped_member_keeps_its_server(self) -> None:
         """Damping delays admission. An admitted server stays."""
         decision = self.decided(web(1), web(2), served=["web-1", "web-2"])
         assert names(decision) == ["web-1", "web-2"]
-        assert decision.damped == ()
+        assert decision.exclusions == ()
 
     def test_damped_server_may_be_drained_but_not_changed_otherwise(self) -> None:
         """Its weight stays as it was."""
         decision = self.decided(web(1, weight="7"), web(2), served=["web-1", "web-2"], was={"web-1": web(1)})
         assert server(decision).weight == 100
-        assert decision.damped == (Damped("nodes", "web-1", 50.0),)
+        assert decision.exclusions == (Exclusion.flapping("nodes", "web-1", 50.0),)
         decision = self.decided(web(1, state="drain"), web(2), served=["web-1", "web-2"], was={"web-1": web(1)})
         assert (server(decision).weight, server(decision).state) == (0, AdminState.DRAIN)
-        assert decision.damped == ()
+        assert decision.exclusions == ()
 
     @pytest.mark.parametrize("tags", [{}, {"state": "maint"}])
     def test_drained_server_stays_drained_while_its_member_is_damped(self, tags: dict[str, str]) -> None:
@@ -68,19 +68,19 @@ class TestFlapping:
         drained = {"web-1": web(1, state="drain")}
         decision = self.decided(web(1, **tags), web(2), served=["web-1", "web-2"], was=drained)
         assert (server(decision).weight, server(decision).state) == (0, AdminState.DRAIN)
-        assert decision.damped == (Damped("nodes", "web-1", 50.0),)
+        assert decision.exclusions == (Exclusion.flapping("nodes", "web-1", 50.0),)
 
     def test_damped_server_that_moves_is_not_served(self) -> None:
         """There may be no server at its former port any more."""
         decision = self.decided(web(1, port="81"), web(2), served=["web-1", "web-2"], was={"web-1": web(1)})
         assert names(decision) == ["web-2"]
-        assert decision.damped == (Damped("nodes", "web-1", 50.0),)
+        assert decision.exclusions == (Exclusion.flapping("nodes", "web-1", 50.0),)
 
     def test_strictly_damped_member_waits_even_if_no_other_would_serve(self) -> None:
         """The decision is reviewed at the end of the strict damping, before that of the usual one."""
         decision = self.decided(web(1), strictly_damped_until={"web-1": 20.0})
         assert names(decision) == []
-        assert (decision.damped, decision.review_at) == ((Damped("nodes", "web-1", 20.0),), 20.0)
+        assert (decision.exclusions, decision.review_at) == ((Exclusion.flapping("nodes", "web-1", 20.0),), 20.0)
 
     @pytest.mark.parametrize("others", [(), (web(2, weight="0"),), (web(2, state="drain"),), (web(2, "failed"),)])
     def test_damped_member_is_admitted_if_no_other_serves(self, others: Sequence[MemberRecord]) -> None:
@@ -96,7 +96,7 @@ class TestFlapping:
         """The order of the agent's list differs between balancers, and all of them must report the same."""
         table = table_of(web(3), web(1), web(2), record("calm", "10.0.0.9"))
         view = replace(VIEW, damped_until={"web-1": 50.0, "web-2": 40.0, "web-3": 60.0})
-        damped = decide(table, (NODES,), view, LIMITS, 1).damped
+        damped = decide(table, (NODES,), view, LIMITS, 1).excluded[Category.DAMPED]
         assert [(each.name, each.until) for each in damped] == [("web-1", 50.0), ("web-2", 40.0), ("web-3", 60.0)]
 
     def test_damped_member_is_admitted_if_no_other_answers(self) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from rosterd.members.table import EMPTY, advance, inherit
 from rosterd.model import AdminState, MemberRecord, Server
-from rosterd.policy import Displaced, PolicyInput, decide
+from rosterd.policy import Exclusion, PolicyInput, decide
 from rosterd.policy.inputs import EndpointUse
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import LIMITS, NODES, VIEW, Balancer, names, web
@@ -26,7 +26,7 @@ class TestConflicts:
         balancer.receives(0, record("web-5", "10.0.0.1"))
         decision = balancer.receives(1, record("web-5", "10.0.0.1"), record("web-1", "10.0.0.1"))
         assert names(decision) == ["web-5"]
-        assert decision.displaced == (Displaced("nodes", "web-1", "web-5"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "web-1", "web-5"),)
 
     @pytest.mark.parametrize("notation", forms_of("10.0.0.1"))
     def test_another_notation_of_an_address_is_the_same_endpoint(self, notation: str) -> None:
@@ -35,7 +35,7 @@ class TestConflicts:
         balancer.receives(0, record("web-5", "10.0.0.1"))
         decision = balancer.receives(1, record("web-5", "10.0.0.1"), record("web-1", notation))
         assert names(decision) == ["web-5"]
-        assert decision.displaced == (Displaced("nodes", "web-1", "web-5"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "web-1", "web-5"),)
 
     def test_server_keeps_its_endpoint_where_no_history_is_known(self) -> None:
         """A dry run knows what HAProxy runs, but not for how long."""
@@ -43,7 +43,7 @@ class TestConflicts:
         table, _ = advance(EMPTY, records, 0, served=())
         lines = decide(table_of(records[0]), (NODES,), VIEW, LIMITS, 0).lines
         decision = decide(table, (NODES,), replace(VIEW, served=lines), LIMITS, 1)
-        assert decision.displaced == (Displaced("nodes", "web-1", "web-5"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "web-1", "web-5"),)
 
     def test_server_keeps_its_endpoint_when_another_one_moves_there(self) -> None:
         """The server that moves waits until the endpoint is free."""
@@ -51,7 +51,7 @@ class TestConflicts:
         balancer.receives(0, record("a", port="80"), record("b", port="81"))
         decision = balancer.receives(1, record("a", port="81"), record("b", port="81"))
         assert names(decision) == ["b"]
-        assert decision.displaced == (Displaced("nodes", "a", "b"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "a", "b"),)
 
     def test_first_name_gets_an_endpoint_that_is_claimed_twice_at_once(self) -> None:
         """All balancers of the cluster come to the same decision."""
@@ -64,7 +64,7 @@ class TestConflicts:
         balancer.receives(0, record("web-1"), record("web-5"))
         decision = balancer.receives(1, record("web-1", status="left"), record("web-5"))
         assert names(decision) == ["web-5"]
-        assert decision.displaced == ()
+        assert decision.exclusions == ()
 
     def test_two_members_can_swap_their_ports(self) -> None:
         """Each endpoint is wanted once, so there is no conflict."""
@@ -78,7 +78,7 @@ class TestConflicts:
         idle_claimant = record("aaa", "10.0.0.1", state="maint")
         decision = Balancer().receives(0, web(1), idle_claimant)
         assert names(decision) == ["web-1"]
-        assert decision.displaced == (Displaced("nodes", "aaa", "web-1"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "aaa", "web-1"),)
 
     @pytest.mark.parametrize("reported", [(), (record("b", "10.0.0.1"),)])
     def test_running_server_with_traffic_keeps_the_endpoint_that_two_servers_have(

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance
 from rosterd.model import Member, MemberRecord, Server, Status
-from rosterd.policy import LARGEST_ID, Decision, PolicyInput, decide
+from rosterd.policy import LARGEST_ID, Category, Decision, PolicyInput, decide
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NODES, served_by, web
 from tests.support.members import STATUSES, clusters, record
@@ -97,7 +97,7 @@ def test_alive_member_without_rivals_for_its_endpoint_is_served(moment: Moment) 
         tags = {member.name: member.tags for member in moment.table.members()}
         replaced = {
             each.name
-            for each in moment.decision.displaced
+            for each in moment.decision.excluded[Category.DISPLACED]
             if each.service == service.name and each.by in tags and not service.matches(tags[each.by])
         }
         wants = {
@@ -136,7 +136,7 @@ def test_guard_allows_removal_only_by_leaving_or_a_claim(moment: Moment) -> None
     """A failed or unseen server is removed only for an alive member at its address."""
     if not moment.decision.guard:
         return
-    displaced = {(lost.service, lost.name) for lost in moment.decision.displaced}
+    displaced = {(lost.service, lost.name) for lost in moment.decision.excluded[Category.DISPLACED]}
     for service, lines in moment.before.items():
         for name in lines:
             entry = moment.table.entries.get(name)
@@ -214,10 +214,22 @@ def test_each_service_reports_its_own_exceptions() -> None:
     table, _ = advance(EMPTY, members, 0.0, served=())
     view = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-4": 9.0})
     decision = decide(table, services, view, LIMITS, 1.0)
-    assert [(each.service, each.name) for each in decision.damped] == [("nodes", "web-4"), ("again", "web-4")]
-    assert [(each.service, each.name) for each in decision.barred] == [("nodes", "local"), ("again", "local")]
-    assert [(each.service, each.name) for each in decision.displaced] == [("nodes", "web-1"), ("again", "web-1")]
-    assert [(each.service, each.left_out) for each in decision.full] == [("nodes", ("web-3",)), ("again", ("web-3",))]
+    assert [(each.service, each.name) for each in decision.excluded[Category.DAMPED]] == [
+        ("nodes", "web-4"),
+        ("again", "web-4"),
+    ]
+    assert [(each.service, each.name) for each in decision.excluded[Category.BARRED]] == [
+        ("nodes", "local"),
+        ("again", "local"),
+    ]
+    assert [(each.service, each.name) for each in decision.excluded[Category.DISPLACED]] == [
+        ("nodes", "web-1"),
+        ("again", "web-1"),
+    ]
+    assert {service: list(names) for service, names in decision.left_out.items()} == {
+        "nodes": ["web-3"],
+        "again": ["web-3"],
+    }
 
 
 def test_member_that_left_is_not_reported_as_quarantined() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.members.table import inherit
 from rosterd.model import AdminState, Server
-from rosterd.policy import Displaced, Held, PolicyInput, decide, end_of
+from rosterd.policy import Exclusion, Held, PolicyInput, decide, end_of
 from rosterd.settings import PolicySettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, NODES, Balancer, names, server, web
 from tests.support.members import record
@@ -94,7 +94,7 @@ class TestFailed:
         """A restarted container may have the same address under a new name. The failed server is removed at once."""
         decision = balancer.receives(101, web(1, "failed", weight="7"), record("web-9", "10.0.0.1"))
         assert names(decision) == ["web-9"]
-        assert decision.displaced == (Displaced("nodes", "web-1", "web-9"),)
+        assert decision.exclusions == (Exclusion.conflict("nodes", "web-1", "web-9"),)
         assert decision.held == ()
 
     def test_member_at_another_port_does_not_end_a_hold(self, balancer: Balancer) -> None:

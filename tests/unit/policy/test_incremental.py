@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance, changed_names
 from rosterd.model import AdminState, MemberRecord, ServerKey
-from rosterd.policy import Decision, PolicyInput, decide
+from rosterd.policy import Category, Decision, PolicyInput, decide
 from rosterd.policy.candidates import Ports
 from rosterd.policy.incremental import Past, decide_changes
 from rosterd.policy.inputs import EndpointHistory
@@ -214,8 +214,8 @@ def test_full_service_needs_no_complete_decision_while_its_servers_stay() -> Non
     balancer.by_change = 0
     balancer.step(web(1), web(2))
     assert balancer.by_change == 1
-    assert balancer.step(web(1), web(2), web(3)).full
-    assert not balancer.step(web(1, "left"), web(2), web(3)).full
+    assert balancer.step(web(1), web(2), web(3)).left_out
+    assert not balancer.step(web(1, "left"), web(2), web(3)).left_out
     assert balancer.by_change == 3
 
 
@@ -225,10 +225,11 @@ def test_members_without_room_in_a_service_are_not_examined_again() -> None:
     members = [web(number) for number in range(2, 10)]
     for _ in range(3):
         balancer.step(web(1), *members)
-    (full,) = balancer.step(web(1), *members).full
+    full = balancer.step(web(1), *members).left_out
     assert balancer.step(web(1, weight="7"), *members).lines["nodes"]["web-1"].weight == 7
     assert balancer.decision is not None
-    assert balancer.decision.full[0] is full
+    assert balancer.decision.left_out is full
+    assert len(full["nodes"]) == 7
 
 
 def test_changes_beside_held_servers_need_no_complete_decision() -> None:
@@ -250,7 +251,7 @@ SPECIAL = {
 @pytest.mark.parametrize("change", SPECIAL)
 def test_change_also_concerns_the_other_members_at_its_address(change: str) -> None:
     balancer = settled(web(1), web(2))
-    assert [each.by for each in balancer.step(*SPECIAL[change]).displaced] == ["web-1"]
+    assert [each.by for each in balancer.step(*SPECIAL[change]).excluded[Category.DISPLACED]] == ["web-1"]
 
 
 VIEWS: dict[str, dict[str, object]] = {
@@ -280,8 +281,8 @@ def test_manual_state_stays_when_the_tags_change() -> None:
 
 def test_barred_member_serves_once_its_address_is_allowed() -> None:
     balancer = settled(web(1), record("local", "127.0.0.1"))
-    assert balancer.step(web(1), web(2), record("local", "127.0.0.1")).barred
-    assert not balancer.step(web(1), web(2), record("local", "10.0.0.9")).barred
+    assert balancer.step(web(1), web(2), record("local", "127.0.0.1")).excluded[Category.BARRED]
+    assert not balancer.step(web(1), web(2), record("local", "10.0.0.9")).excluded[Category.BARRED]
     assert balancer.by_change == 2
 
 
@@ -335,8 +336,8 @@ def test_departed_member_is_barred_only_while_it_has_a_line() -> None:
     """The template gets a server with the name of a member when the member leaves the service."""
     balancer = settled(web(1), web(2))
     view: dict[str, object] = {"template_servers": {"nodes": {"web-2": 9}}}
-    assert balancer.step(web(1), web(2, role="other"), view=view).barred
-    assert not balancer.step(web(1), web(2, role="other"), view=view).barred
+    assert balancer.step(web(1), web(2, role="other"), view=view).excluded[Category.BARRED]
+    assert not balancer.step(web(1), web(2, role="other"), view=view).excluded[Category.BARRED]
 
 
 def test_change_beside_a_service_that_is_down_needs_no_complete_decision() -> None:

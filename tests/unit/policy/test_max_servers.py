@@ -33,9 +33,9 @@ class TestMaxServers:
         decision = balancer.receives(1, web(1), web(2), *INTRUDERS)
         assert {"web-1", "web-2"} < set(names(decision))
         assert len(names(decision)) == 3
-        (full,) = decision.full
-        assert (full.service, full.max_servers, len(full.left_out)) == ("nodes", 3, len(INTRUDERS) - 1)
-        assert not {"web-1", "web-2"} & set(full.left_out)
+        left_out = decision.left_out["nodes"]
+        assert ({each.max_servers for each in left_out.values()}, len(left_out)) == ({3}, len(INTRUDERS) - 1)
+        assert not {"web-1", "web-2"} & set(left_out)
 
     def test_servers_of_a_full_service_are_not_replaced(self) -> None:
         """Otherwise each decision would change all servers."""
@@ -56,7 +56,7 @@ class TestMaxServers:
 
     def test_service_with_the_maximum_number_of_servers_is_not_full(self) -> None:
         """Full means that members were left out."""
-        assert Balancer(THREE).receives(0, web(1), web(2), web(3)).full == ()
+        assert Balancer(THREE).receives(0, web(1), web(2), web(3)).exclusions == ()
 
     def test_returning_server_replaces_one_that_never_answered(self) -> None:
         """It has another name, at the endpoint where a server answered before."""

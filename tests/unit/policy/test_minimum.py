@@ -97,7 +97,7 @@ class TestOverdue:
         balancer.receives(1, web(1, "failed"))
         balancer.decides(LONGEST * 2)
         decision = balancer.receives(LONGEST * 2 + 1, web(1, "failed"), record("web-9", "10.0.0.1"))
-        assert (names(decision), decision.displaced) == (["web-9"], ())
+        assert (names(decision), decision.exclusions) == (["web-9"], ())
 
     def test_overdue_server_is_removed_without_a_minimum(self) -> None:
         """With `min_servers = 0`, an operator wants no server for longer than its hold."""
@@ -174,7 +174,7 @@ class TestLeft:
         )
         decision = decide(table_of(web(1), web(2, "left")), (ServiceSettings(name="nodes"),), view, LIMITS, 1)
         assert names(decision) == ["web-1", "web-2"]
-        assert decision.damped == ()
+        assert decision.exclusions == ()
 
     def test_drained_server_of_a_member_that_left_gets_no_traffic_back(self) -> None:
         """A daemon that has just started finds it with weight 0, so it has no traffic to keep."""

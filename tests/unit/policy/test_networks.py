@@ -7,7 +7,8 @@ from ipaddress import IPv4Address
 import pytest
 
 from rosterd.model import MemberRecord
-from rosterd.policy import Barred, Decision, Own, PolicyInput, decide
+from rosterd.policy import Category, Decision, Exclusion, Own, PolicyInput, decide
+from rosterd.policy.exclusions import OUTSIDE_NETWORKS, OWN_LISTENER
 from rosterd.settings import PolicySettings
 from tests.support.deciding import LIMITS, NODES, Balancer, names, web
 from tests.support.members import forms_of, record, table_of
@@ -30,14 +31,14 @@ class TestAddresses:
         """Otherwise a program that reaches the gossip port could reach services on loopback."""
         decision = self.decided(record("evil", address), web(1))
         assert names(decision) == ["web-1"]
-        assert [each.name for each in decision.barred] == ["evil"]
+        assert [each.name for each in decision.excluded[Category.BARRED]] == ["evil"]
 
     def test_member_with_the_name_of_a_server_of_the_template_is_barred(self) -> None:
         """HAProxy accepts each name once in a service. In another service the name is free."""
         for service, barred in (("nodes", ["web-1"]), ("other", [])):
             view = PolicyInput(served={}, answering={}, health_score=0, template_servers={service: {"web-1": None}})
             decision = decide(table_of(web(1)), (NODES,), view, LIMITS, 0)
-            assert [each.name for each in decision.barred] == barred
+            assert [each.name for each in decision.excluded[Category.BARRED]] == barred
 
     @pytest.mark.parametrize("address", [str(OWN), *forms_of(str(OWN))])
     def test_own_address_is_barred_at_every_port_that_is_not_in_the_settings(self, address: str) -> None:
@@ -47,7 +48,7 @@ class TestAddresses:
         limits = PolicySettings.model_validate({"own_ports": [8080], "networks": ["10.0.0.0/8", "::/0"]})
         decision = self.decided(db, site, limits=limits)
         assert names(decision) == ["site"]
-        (barred,) = decision.barred
+        (barred,) = decision.excluded[Category.BARRED]
         assert "this machine's own address: policy.own_ports does not name port 5432" in barred.reason
 
     @pytest.mark.parametrize(
@@ -69,13 +70,17 @@ class TestAddresses:
     )
     def test_reason_names_the_address_and_where_it_leads(self, address: str, port: str, reason: str) -> None:
         """An operator needs both to find what to change."""
-        assert self.decided(record("a", address, port=port)).barred == (Barred("nodes", "a", reason),)
+        (found,) = self.decided(record("a", address, port=port)).exclusions
+        assert (found.name, found.reason) == ("a", reason)
+        assert found.kind.setting == next((word for word in reason.split() if word.startswith("policy.")), "")
 
     def test_own_port_of_the_balancer_is_barred_even_if_the_settings_allow_it(self) -> None:
         """HAProxy would send requests to itself without end."""
         limits = PolicySettings.model_validate({"own_ports": [80]})
         decision = self.decided(record("loop", str(OWN), port="80"), limits=limits)
-        assert decision.barred == (Barred("nodes", "loop", "10.0.0.9 port 80 is the balancer's own"),)
+        assert decision.exclusions == (
+            Exclusion(OWN_LISTENER, "nodes", "loop", "10.0.0.9 port 80 is the balancer's own"),
+        )
 
     def test_port_of_the_balancer_is_free_at_other_addresses(self) -> None:
         """Most web servers listen on the same port as the balancer."""
@@ -93,8 +98,12 @@ class TestAddresses:
         decision = self.decided(web(1), six, local, far, limits=limits)
         assert names(decision) == ["local", "six", "web-1"]
         other = self.decided(record("other", "::a00:1"), limits=limits)
-        assert other.barred == (Barred("nodes", "other", "address ::a00:1 is in none of policy.networks"),)
-        assert decision.barred == (Barred("nodes", "far", "address 10.0.0.4 is in none of policy.networks"),)
+        assert other.exclusions == (
+            Exclusion(OUTSIDE_NETWORKS, "nodes", "other", "address ::a00:1 is in none of policy.networks"),
+        )
+        assert decision.exclusions == (
+            Exclusion(OUTSIDE_NETWORKS, "nodes", "far", "address 10.0.0.4 is in none of policy.networks"),
+        )
 
     def test_held_server_outside_the_networks_is_removed(self) -> None:
         """The settings also apply to failed members and to those in quarantine."""

@@ -9,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.policy import Barred, Decision, PolicyInput, decide
+from rosterd.policy import Decision, Exclusion, PolicyInput, decide
+from rosterd.policy.exclusions import TRACKS_ABSENT
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, names, server, web
 from tests.support.members import record, table_of
@@ -37,7 +38,7 @@ def test_server_that_the_tracked_service_releases_is_not_held() -> None:
     answering = {("nodes", "web-2"): True, **{(name, "web-1"): False for name in ("nodes", "again", "third")}}
     decision = decided(replace(view, answering=answering), THIRD, AGAIN, NODES)
     assert [names(decision, name) for name in ("nodes", "again", "third")] == [["web-2"]] * 3
-    assert (decision.held, decision.barred) == ((), ())
+    assert (decision.held, decision.exclusions) == ((), ())
     alone = decided(replace(view, answering=answering, tracked_services={}), NODES, AGAIN)
     assert names(alone, "again") == ["web-1", "web-2"]
 
@@ -49,9 +50,9 @@ def test_member_without_a_server_to_track_is_barred_by_name(chain: dict[str, str
     view = replace(VIEW, tracked_services=chain)
     decision = decide(table_of(web(1, tier="one"), web(2, tier="two")), (only_some, AGAIN, THIRD), view, LIMITS, 0)
     assert [names(decision, name) for name in ("nodes", "again", "third")] == [["web-1"]] * 3
-    assert decision.barred == (
-        Barred("again", "web-2", "the template has it track nodes/web-2, which is not served"),
-        Barred("third", "web-2", "the template has it track again/web-2, which is not served"),
+    assert decision.exclusions == (
+        Exclusion(TRACKS_ABSENT, "again", "web-2", "the template has it track nodes/web-2, which is not served"),
+        Exclusion(TRACKS_ABSENT, "third", "web-2", "the template has it track again/web-2, which is not served"),
     )
 
 
