@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rosterd.model import Nothing
+from rosterd.policy import Category
 from tests.simulation.manner import OBSERVE_S
 from tests.simulation.sharing import differing, parses, shares, weight_of
 from tests.simulation.world import Balancer, Cluster, Node, World
@@ -51,7 +52,7 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     manual = {name for _, name in by_hand}
     if invented := manual - balancer.touched:
         raise LawBroken(f"{balancer.name}: treats a state as set by an operator: {sorted(invented)}")
-    damped = {each.name for each in decision.damped} if decision else set[str]()
+    damped = {each.name for each in decision.excluded[Category.DAMPED]} if decision else set[str]()
     asking = {name for name, weight in _wanted(balancer.heard).items() if weight}
     takes, answering = serving(balancer), asking - cluster.failures.keys() - manual - damped
     if out := answering - takes - _may_stand_by(balancer, cluster):

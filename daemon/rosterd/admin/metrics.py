@@ -23,7 +23,7 @@ from prometheus_client.registry import Collector
 from rosterd.api.certificates import first_to_expire
 from rosterd.api.overview import PASSING, Overview
 from rosterd.model import AdminState, Status
-from rosterd.policy import Barred, Damped, Displaced, Held
+from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.reconcile.report import Report
 from rosterd.telemetry.metrics import Metrics
@@ -187,17 +187,10 @@ def _set_aside(report: Report) -> Iterator[Metric]:
     decided = report.decided
     text = "Members whose name, address or tags do not parse."
     yield _plain("members_quarantined", text, len(decided.quarantined))
-    found: tuple[tuple[str, str, Iterable[Held | Damped | Barred | Displaced]], ...] = (
-        ("kept", "Servers that are kept although their member is not alive, or drained by its tag.", decided.held),
-        ("damped", "Servers that wait because their members join, leave or change too often.", decided.damped),
-        ("barred", "Servers that may not serve because of their address, port, name or `track`.", decided.barred),
-        ("displaced", "Servers whose address and port another server has.", decided.displaced),
-    )
-    for kind, text, servers in found:
-        yield _gauge(f"servers_{kind}", text, _by_service(report, [each.service for each in servers]), "service")
-    left_out = [full.service for full in decided.full for _ in full.left_out]
-    text = "Members that do not serve because their service has `max_servers` servers."
-    yield _gauge("servers_left_out", text, _by_service(report, left_out), "service")
+    text = "Servers that are kept although their member is not alive, or drained by its tag."
+    yield _gauge("servers_kept", text, _by_service(report, [each.service for each in decided.held]), "service")
+    for category, (name, text) in GAUGES.items():
+        yield _gauge(name, text, _by_service(report, [each.service for each in decided.excluded[category]]), "service")
 
 
 def _members(overview: Overview) -> Values:

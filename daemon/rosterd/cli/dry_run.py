@@ -449,25 +449,14 @@ def _decided(
 
 def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator[tuple[str, str]]:
     """Yield the members that lack a server, each with the reason."""
-    reasons = [
-        *((each.name, f"in {each.service}: {each.reason}") for each in decision.barred),
-        *((each.name, f"in {each.service}: {each.by} has the same address and port") for each in decision.displaced),
-        *(
-            (name, f"{each.service} has its {each.max_servers} servers; raise services.max_servers")
-            for each in decision.full
-            for name in each.left_out
-        ),
-    ]
-    yield from reasons
-    known = {name for name, _ in reasons}.union(*decision.lines.values())
-    damped = {each.name for each in decision.damped}
+    excluded = [each for each in decision.exclusions if each.name not in decision.lines[each.service]]
+    yield from ((each.name, f"in {each.service}: {each.reason}") for each in excluded)
+    known = {each.name for each in excluded}.union(*decision.lines.values())
     for name, entry in table.entries.items():
         if name in known:
             continue
         if isinstance(entry.subject, Quarantined):
             yield name, entry.subject.reason
-        elif name in damped:
-            yield name, "damped for flapping"
         elif not is_of_file:
             continue  # a running cluster remembers members that are gone, and may have some for other purposes
         elif entry.status is not Status.ALIVE:

@@ -288,7 +288,7 @@ async def test_member_at_an_address_of_this_machine_does_not_take_the_balancers_
     await loop.turns(3)
     decision = loop.report().decision
     assert decision is not None
-    assert [barred.name for barred in decision.barred] == ["web-2"]
+    assert [barred.name for barred in decision.exclusions] == ["web-2"]
 
 
 async def test_next_turn_is_due_at_the_earliest_deadline(loop: Loop) -> None:

@@ -11,27 +11,17 @@ from structlog.contextvars import clear_contextvars, merge_contextvars
 from structlog.testing import capture_logs
 
 from rosterd.model import AdminState, Backend, Change, Transition
-from rosterd.policy import Barred, Damped, Decision, Displaced, Full, Held
+from rosterd.policy import NO_DECISION, Decision, Exclusion, Held
+from rosterd.policy.exclusions import OUTSIDE_NETWORKS
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_manual_states
 from rosterd.reconcile.journal import Journal, log_member_changes
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
 
-NORMAL = Decision(
-    backends=(),
-    held=(),
-    displaced=(),
-    damped=(),
-    barred=(),
-    full=(),
-    quarantined=(),
-    guard="",
-    guard_overridden="",
-    review_at=None,
-)
+NORMAL = NO_DECISION
 HELD = replace(NORMAL, held=(Held("nodes", "web-1", 5.0, "failed"),))
-DISPLACED = replace(NORMAL, displaced=(Displaced("nodes", "web-2", "web-1"),))
+DISPLACED = replace(NORMAL, exclusions=(Exclusion.conflict("nodes", "web-2", "web-1"),))
 GUARD = replace(NORMAL, guard="the local agent's health score is 7")
 
 
@@ -112,16 +102,23 @@ MANY = tuple(f"web-{number}" for number in range(1000))
     ("many", "begins", "ends"),
     [
         (
-            replace(NORMAL, damped=tuple(Damped("nodes", name, 5.0) for name in MANY)),
+            replace(NORMAL, exclusions=tuple(Exclusion.flapping("nodes", name, 5.0) for name in MANY)),
             "servers.damped",
             "servers.admitted",
         ),
         (
-            replace(NORMAL, barred=tuple(Barred("nodes", name, f"its address: {name}") for name in MANY)),
+            replace(
+                NORMAL,
+                exclusions=tuple(Exclusion(OUTSIDE_NETWORKS, "nodes", name, f"its address: {name}") for name in MANY),
+            ),
             "servers.barred",
             "",
         ),
-        (replace(NORMAL, displaced=tuple(Displaced("nodes", name, "lb") for name in MANY)), "servers.displaced", ""),
+        (
+            replace(NORMAL, exclusions=tuple(Exclusion.conflict("nodes", name, "lb") for name in MANY)),
+            "servers.displaced",
+            "",
+        ),
     ],
 )
 def test_same_fact_about_many_servers_is_one_event(many: Decision, begins: str, ends: str) -> None:
@@ -190,8 +187,10 @@ def test_override_of_the_isolation_guard_is_logged_once_and_so_is_its_end() -> N
 
 def test_full_service_is_logged_once_and_so_is_its_end() -> None:
     """The number of members that are left out may change without another event."""
-    full = replace(NORMAL, full=(Full("nodes", 3, tuple(f"evil-{number}" for number in range(100))),))
-    more = replace(NORMAL, full=(Full("nodes", 3, ("evil-1",)),))
+    full = replace(
+        NORMAL, exclusions=tuple(Exclusion.service_full("nodes", f"evil-{number}", 3) for number in range(100))
+    )
+    more = replace(NORMAL, exclusions=(Exclusion.service_full("nodes", "evil-1", 3),))
     (line,) = logged(NORMAL, full)
     assert (line["event"], line["max_servers"], line["left_out"], len(line["names"])) == ("service.filled", 3, 100, 20)
     assert logged(full, more) == []
@@ -199,14 +198,17 @@ def test_full_service_is_logged_once_and_so_is_its_end() -> None:
 
 
 def test_damped_server_is_logged_once_and_so_is_its_admission() -> None:
-    damped = replace(NORMAL, damped=(Damped("nodes", "web-1", 5.0),))
+    damped = replace(NORMAL, exclusions=(Exclusion.flapping("nodes", "web-1", 5.0),))
     assert [(line["event"], line["server"]) for line in logged(NORMAL, damped)] == [("server.damped", "web-1")]
-    assert logged(damped, replace(NORMAL, damped=(Damped("nodes", "web-1", 9.0),))) == []
+    assert logged(damped, replace(NORMAL, exclusions=(Exclusion.flapping("nodes", "web-1", 9.0),))) == []
     assert [(line["event"], line["server"]) for line in logged(damped, NORMAL)] == [("server.admitted", "web-1")]
 
 
 def test_barred_server_is_logged_once() -> None:
-    barred = replace(NORMAL, barred=(Barred("nodes", "web-1", "its address is in no network of the settings"),))
+    barred = replace(
+        NORMAL,
+        exclusions=(Exclusion(OUTSIDE_NETWORKS, "nodes", "web-1", "its address is in no network of the settings"),),
+    )
     assert [(line["event"], line["server"]) for line in logged(NORMAL, barred)] == [("server.barred", "web-1")]
     assert logged(barred, barred) == []
 
@@ -214,7 +216,7 @@ def test_barred_server_is_logged_once() -> None:
 def test_displaced_server_is_logged_once_for_each_server_that_displaces_it() -> None:
     assert [line["event"] for line in logged(NORMAL, DISPLACED)] == ["server.displaced"]
     assert logged(DISPLACED, DISPLACED) == []
-    by_another = replace(DISPLACED, displaced=(Displaced("nodes", "web-2", "web-9"),))
+    by_another = replace(DISPLACED, exclusions=(Exclusion.conflict("nodes", "web-2", "web-9"),))
     assert [line["by"] for line in logged(DISPLACED, by_another)] == ["web-9"]
 
 
