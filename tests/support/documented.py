@@ -21,7 +21,7 @@ from tools.markdown import Block, Page
 
 TREE: Final = Path(__file__).resolve().parents[2]
 SHELL: Final = "sh"
-LANGUAGES: Final = frozenset({SHELL, "dockerfile", "text", "toml", "yaml", "ini", "json", "diff", "mermaid"})
+LANGUAGES: Final = frozenset({SHELL, "dockerfile", "text", "jinja", "toml", "yaml", "ini", "json", "diff", "mermaid"})
 """What a code block may be; only those of the shell are commands."""
 
 
