@@ -48,7 +48,6 @@ _LOCKED: Final = (
 _EXAMPLES: Final = ("web", "hosts", "canary", "blue-green", "sticky", "tls", "tcp", "cookies", "lab", *_PORTED)
 
 FLOWS: Final[Mapping[str, Flow]] = {
-    "readme": Flow(Start.CLUSTER, ("README.md",)),
     "start": Flow(Start.NOTHING, ("docs/start.md",)),
     "lab": Flow(Start.NOTHING, ("docs/lab.md",)),
     "template": Flow(Start.INSTALLED, ("docs/template.md",)),
@@ -66,7 +65,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     "fetches a package of another release; `make matrix` does, in CI too": (
         "make haproxy VERSION=3.4",
         "make serf VERSION=0.10.1",
-        'PATH="$PWD/.programs/haproxy-3.4/bin:$PATH" make demo DEMO=local',
         'PATH="$PWD/.programs/haproxy-3.4/bin:$PATH" make test T=tests/contract',
     ),
     "signs in on other machines; tests/integration/test_drain.py rolls with another command": (
@@ -93,12 +91,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "docker exec lb1 rosterd init",
         "docker build -t my-shop my-shop",
         "docker run -d --network compose_nodes --network-alias cluster -v compose_keys:/var/lib/cluster:ro my-shop",
-        "docker compose -f compose/compose.yaml build",
         "docker compose -f compose/compose.yaml up -d --scale webapp=3",
-        "docker compose -f compose/compose.yaml up -d --scale webapp=8",
-        "docker compose -f compose/compose.yaml -f compose/runtime-port.yaml up -d",
         "docker compose -f compose/compose.yaml exec ha rosterd status",
-        "docker compose -f compose/compose.yaml exec ha rosterd drain NODE",
         "docker compose -f compose/compose.yaml up -d ha2",
         "docker compose -f compose/compose.yaml exec ha rosterd keys rotate --keyring /run/node/keyring",
         (
@@ -109,14 +103,22 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "docker compose -f compose/compose.yaml --profile ha2 down --volumes",
         "make images",
         "mkdir ~/shop && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
-        "docker compose up -d --scale app=3",
-        "curl http://localhost/",
         "docker compose exec balancer rosterd status",
         "./rosterd-deploy app",
         (
             "docker compose exec balancer sh -c 'rosterd keys rotate --keyring /run/node/keyring && "
             "python3 -m haproxy.node.keys replace </run/node/keyring'"
         ),
+    ),
+    "needs a container engine, ports 80 and 443, and the reader's images": (
+        "docker compose up -d",
+        "curl --retry 10 --retry-all-errors http://localhost/",
+        (
+            "mkdir tls && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost "
+            "-keyout tls/site.key -out tls/site.crt"
+        ),
+        "sudo chown 900 tls/site.key",
+        "curl --retry 10 --retry-all-errors --insecure https://localhost/api/",
     ),
     "needs two container engines": (
         "docker network create --driver overlay --attachable rosterd",
@@ -146,9 +148,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd-node leave",
         "rosterd-node drain --wait",
         "rosterd-node ready",
-        "rosterd-node status",
-        "rosterd-node tag weight=10 zone=eu-1",
-        "rosterd-node tag --delete weight",
         "rosterd-node service api --port 8001",
         "cp /etc/haproxy/haproxy.cfg /etc/rosterd/haproxy.cfg.j2",
         "systemctl stop haproxy",
@@ -187,10 +186,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd --version",
         "rosterd version --running",
     ),
-    "needs a node that was set up by its package; tests/machines has some": (
-        "rosterd-node tag weight=10",
-        "rosterd-node tag port.grpc=9001 weight.grpc=10",
-    ),
+    "needs a node that was set up by its package; tests/machines has some": ("rosterd-node tag weight=10",),
     "reads all that a balancer has written, and that of the demo writes meanwhile": (
         "tar -czf rosterd-settings.tar.gz /etc/rosterd/",
     ),
