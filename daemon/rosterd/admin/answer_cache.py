@@ -13,7 +13,6 @@ from rosterd.admin import page
 from rosterd.admin.balancer_view import BalancerView
 from rosterd.admin.cache import CachedAnswer
 from rosterd.admin.charts import charts
-from rosterd.admin.cluster_picture import MAX_LINES, MAX_SERVICES
 from rosterd.admin.http.responses import Tagged, tagged
 from rosterd.admin.metrics import FORMATS, Collected, Format, MetricsCollector, OldWorkers
 from rosterd.admin.sources import DataSources, Overviews
@@ -102,14 +101,12 @@ class AnswerCache:
     async def _page(self, of_haproxy: OfHAProxy) -> bytes:
         """Return the HTML page, which lists the first servers. A thread renders it: Jinja cannot work in slices."""
         found = await self._servers.frame(of_haproxy)
-        services = [each["name"] for each in found.fields["services"]]
         listed = [each["name"] for each in page.first_services(found.fields["services"])]
         first = {service: found.first(service, page.MAX_SERVERS) for service in listed[: page.MAX_SERVICES]}
-        busiest = {service: found.busiest(service, MAX_LINES) for service in services[:MAX_SERVICES]}
-        shown, drawn = await self._servers.value(found, first), await self._servers.value(found, busiest)
+        shown = await self._servers.value(found, first)
         events = self._insight.history.newest(page.READ_EVENTS)
         charted = charts(self._insight.traffic_history, time.monotonic())
-        beside = page.Beside(charted, drawn, self.balancers.last())
+        beside = page.Beside(charted, balancers=self.balancers.last())
         return await asyncio.to_thread(page.render_now, shown, events, beside)
 
     async def _traffic(self, _: None) -> Tagged:

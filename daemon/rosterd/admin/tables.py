@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from heapq import nlargest
 from itertools import islice
 from typing import Any, TypeAlias
 
@@ -52,16 +51,6 @@ class StatusFrame:
         """Return the unhealthy servers of a service, and the first ones of the others, in order."""
         healthy = islice(self.overview.servers_in(service, HEALTHY), number)
         return sorted([*self.overview.servers_in(service, UNHEALTHY), *healthy])
-
-    def busiest(self, service: str, number: int) -> Sequence[str]:
-        """Return the unhealthy servers of a service, and the busiest ones of the others."""
-
-        def rate(name: str) -> int:
-            figures = self.reading.of_server(service, name)
-            return figures.rate if figures else 0
-
-        busiest = nlargest(number, self.overview.servers_in(service, HEALTHY), key=rate)
-        return [*self.overview.servers_in(service, UNHEALTHY), *busiest]
 
 
 class StatusTable:
