@@ -4,8 +4,7 @@
 - `docs/metrics.md`, from the metrics themselves;
 - `daemon/rosterd/admin/openapi.json`, from the shapes of the answers;
 - the diagram of the Serf session in `docs/design.md`, from its transition table;
-- the results in `docs/bench.md` and the figures in `docs/comparison.md`, from `docs/bench/results.json`;
-- the faults in `docs/soak.md`, from `tests/soak/faults`, and its results, from `docs/soak/results.json`;
+- the results in `docs/bench.md`, from `docs/bench/results.json`;
 - the guide that the daemon serves, `help.html`, from `docs/troubleshooting.md` (`tools/guide_page.py`);
 - the manual page `docs/man/rosterd.1`, from the help of the command line (`tools/man_page.py`).
 
@@ -29,9 +28,7 @@ from rosterd.paths import ENV_PREFIX
 from rosterd.settings import Settings, needs_restart
 from rosterd.telemetry.metrics import Metrics
 from serf_rpc.session_steps import TRANSITIONS, State
-from tests.bench import comparison
 from tests.bench import page as bench_page
-from tests.soak import page as soak_page
 from tests.support.reports import at_work
 from tools import openapi
 from tools.guide_page import guide_page
@@ -46,9 +43,7 @@ GUIDE: Final = DOCS / "template.md"
 DIAGRAM: Final = re.compile(
     r"(?<=<!-- session diagram: begin)([^\n]*-->\n).*?(?=<!-- session diagram: end -->)", re.DOTALL
 )
-FIGURES: Final = re.compile(r"(?<=<!-- figures: begin)([^\n]*-->\n).*?(?=<!-- figures: end -->)", re.DOTALL)
 RESULTS: Final = re.compile(r"(?<=<!-- results: begin)([^\n]*-->\n).*?(?=<!-- results: end -->)", re.DOTALL)
-FAULTS: Final = re.compile(r"(?<=<!-- faults: begin)([^\n]*-->\n).*?(?=<!-- faults: end -->)", re.DOTALL)
 
 Schema = dict[str, Any]
 
@@ -305,8 +300,6 @@ def _with(page: str, marks: re.Pattern[str], made: str) -> str:
 _PARTS: Final[Mapping[str, Mapping[re.Pattern[str], Callable[[], str]]]] = {
     "design.md": {DIAGRAM: session_diagram},
     "bench.md": {RESULTS: bench_page.section},
-    "comparison.md": {FIGURES: comparison.section},
-    "soak.md": {FAULTS: soak_page.faults, RESULTS: soak_page.results},
 }
 """Pages of which only parts are generated."""
 

@@ -6,14 +6,13 @@ it was interrupted.
 
 from __future__ import annotations
 
-import importlib
-import importlib.util
 import os
 import platform
 import shutil
 import signal
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
@@ -21,7 +20,7 @@ from rich.console import Console
 
 from tests.bench.contenders import CONTENDERS
 from tests.bench.figures import NOT_MEASURED, Figures
-from tests.bench.machine import ABOUT, SPEED, speed
+from tests.bench.machine import ABOUT, SPEED, hardware, speed
 from tests.bench.options import Options, WrongUsage, options_of
 from tests.bench.report import Report, as_json, print_report
 from tests.bench.scenarios import SCENARIOS
@@ -68,7 +67,6 @@ def main(console: Console) -> int:
     finally:
         shutil.rmtree(directory, ignore_errors=True)
     write_report(options, report, console)
-    draw(options, report, console)
     return int(any(is_broken(figures) for contenders in report.values() for figures in contenders.values()))
 
 
@@ -78,8 +76,8 @@ def run_all(options: Options, bench: Bench, report: Report, console: Console) ->
         words = options.scenarios.intersection(scenario.words)
         before = speed("before") if words else {}
         for contender in CONTENDERS if words else ():
-            if contender.name in options.contenders:
-                console.print(f"[bold]{', '.join(scenario.words)}[/bold]: {contender.name}")
+            if contender.name in options.contenders and (not contender.only_in or words & contender.only_in):
+                console.print(f"{time.strftime('%X')} [bold]{', '.join(scenario.words)}[/bold]: {contender.name}")
                 for name, figures in measured(bench, scenario, contender).items():
                     if name.partition("_")[0] in words:
                         report.setdefault(name, {})[contender.name] = figures
@@ -107,8 +105,8 @@ def is_broken(figures: Figures) -> bool:
 def about(options: Options) -> dict[str, Figures]:
     """Return the versions, the machine, and whether this is a smoke run."""
     return {
-        "run": {"quick": options.quick},
-        "machine": {"cores": os.cpu_count() or 0},
+        "run": {"quick": options.quick, "commit": first_line("git", "describe", "--always", "--dirty")},
+        "machine": hardware(),
         "python": {"version": platform.python_version()},
         "haproxy": {"version": first_line(BINARY, "-v")},
         "serf": {"version": serf_in_path()},
@@ -120,17 +118,6 @@ def write_report(options: Options, report: Report, console: Console) -> None:
     print_report(console, report)
     if options.report is not None:
         options.report.write_text(as_json(report), encoding="utf-8")
-
-
-def draw(options: Options, report: Report, console: Console) -> None:
-    """Draw the plots if matplotlib is installed. The tests run without it."""
-    if options.plots is None:
-        return
-    if importlib.util.find_spec("matplotlib") is None:
-        console.print("bench: no plots: matplotlib is not installed")
-        return
-    drawn = importlib.import_module("tests.bench.plots").draw(report, options.plots)
-    console.print(f"bench: drew {', '.join(path.name for path in drawn) or 'nothing'} in {options.plots}")
 
 
 def _interrupt(_number: int, _frame: FrameType | None) -> NoReturn:

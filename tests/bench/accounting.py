@@ -41,6 +41,12 @@ def living_children_s(pid: int) -> float:
     return used
 
 
+def cpu_s(pid: int) -> float:
+    """Return the CPU seconds of a process with its children. Those of rosterd render, and run `haproxy -c`."""
+    used = usage(pid)
+    return used.own_s + used.children_s + living_children_s(pid)
+
+
 def rss_mb(pid: int) -> float:
     """Return the memory of a process in millions of bytes."""
     return psutil.Process(pid).memory_info().rss / _BYTES_PER_MB

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 import time
 import urllib.request
 from typing import TYPE_CHECKING
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING
 import psutil
 
 from rosterd.admin.cache import KEPT_S, MAX_HAPROXY_SHARE, MAX_KEPT_S
-from tests.bench.accounting import rss_mb, usage
+from tests.bench.accounting import children_of, cpu_s, rss_mb
 from tests.bench.figures import Figures, median, rounded
 from tests.bench.place import LONG_S, Place
 from tests.bench.waiting import until
@@ -36,13 +35,13 @@ _SETTLE_S = 5.0
 
 def idle(place: Place) -> tuple[float, Figures]:
     """Return the share of a core that the idle daemon uses, and the figures of the idle balancer."""
-    process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(15, 2)
+    process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(10, 2)
     proxies = [psutil.Process(pid) for pid in place.cluster.haproxy.workers()]
     time.sleep(_SETTLE_S)
 
     def read() -> tuple[float, int, float]:
         of_proxies = sum(sum(proxy.cpu_times()[:2]) for proxy in proxies)
-        return usage(process.pid).own_s, process.num_ctx_switches().voluntary, of_proxies
+        return cpu_s(process.pid), process.num_ctx_switches().voluntary, of_proxies
 
     before = read()
     time.sleep(span)
@@ -53,6 +52,7 @@ def idle(place: Place) -> tuple[float, Figures]:
         "idle_haproxy_cpu_percent": rounded(100 * proxy / span),
         "idle_wakeups": rounded(wakeups / span),
         "rss_mb": rounded(rss_mb(process.pid)),
+        "renderer_rss_mb": rounded(sum(map(rss_mb, children_of(process.pid)))),
     }
 
 
@@ -81,7 +81,7 @@ def _answer_s(place: Place, path: str) -> float:
 def commands(place: Place, named: Iterable[Sequence[str]] = COMMANDS) -> Iterator[tuple[str, float]]:
     """Yield the median time of each command."""
     for command in named:
-        line = [sys.executable, "-m", "rosterd", *command, "--settings", str(place.cluster.daemon.settings)]
+        line = [*place.cluster.daemon.program, *command, "--settings", str(place.cluster.daemon.settings)]
         took = []
         for _ in range(place.bench.of(3, 1)):
             begin = time.monotonic()

@@ -27,12 +27,12 @@ def burst(place: Place) -> Figures:
     nodes = place.cluster.new_web_servers(place.bench.of(500, 20))
     agent = place.cluster.agent
     return {
-        "burst_join_s": rounded(timed(partial(agent.join, *nodes), partial(_until_all_serve, place, nodes))),
+        "burst_join_s": rounded(timed(partial(agent.join, *nodes), partial(until_all_serve, place, nodes))),
         "burst_leave_s": rounded(timed(partial(agent.leave, *nodes), partial(_until_all_are_gone, place, nodes))),
     }
 
 
-def _until_all_serve(place: Place, nodes: Sequence[str]) -> None:
+def until_all_serve(place: Place, nodes: Sequence[str]) -> None:
     names = frozenset(map(web_name, nodes))
 
     def all_serve() -> bool:
@@ -79,7 +79,7 @@ def beside_bursts(place: Place) -> Figures:
     agent, changed = place.cluster.agent, place.add_serving_nodes(10)
     nodes, failed = place.cluster.new_web_servers(place.bench.of(500, 20)), place.cluster.addresses[::2]
     acts: dict[Callable[[], object], Callable[[], object]] = {
-        partial(agent.join, *nodes): partial(_until_all_serve, place, nodes),
+        partial(agent.join, *nodes): partial(until_all_serve, place, nodes),
         partial(agent.leave, *nodes): partial(_until_all_are_gone, place, nodes),
         partial(agent.fail, *failed): partial(_bring_back, place, failed),
     }

@@ -8,15 +8,19 @@ figure is the median of several runs before and after a scenario.
 from __future__ import annotations
 
 import gc
+import os
 import subprocess
 import sys
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING
+
+import psutil
 
 from tests.bench.figures import median, rounded
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
     from tests.bench.figures import Figures
 
@@ -26,13 +30,6 @@ ABOUT = "about"
 TIMES = 9
 SPEED = "speed_"
 """The prefix of entries in a report's `about`. The scenario's name follows."""
-
-FIRST_PYTHON_S = 0.0125
-"""`python_s` of the machine on which the first goals were set.
-
-It is an estimate: the same version of the daemon took 382 ms to become ready on that machine, and 826 ms on a machine
-with a `python_s` of 27 ms.
-"""
 
 _ROWS = 20_000
 
@@ -54,11 +51,11 @@ def speed(when: str) -> Figures:
     return {f"python_{when}_s": python_s, f"start_{when}_s": _median_s(_start, time.monotonic)}
 
 
-def slowness(about: Mapping[str, Figures], scenario: str) -> float | None:
-    """Return the factor by which this machine was slower than the first one in a scenario, or None if it is unknown."""
-    figures = about.get(SPEED + scenario.partition("_")[0], {})
-    found = [float(value) for name, value in figures.items() if name.startswith("python_")]
-    return sum(found) / len(found) / FIRST_PYTHON_S if found else None
+def hardware() -> Figures:
+    """Return the processor, its number of cores and the memory."""
+    lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
+    model = next((line.partition(":")[2].strip() for line in lines if line.startswith("model name")), "unknown")
+    return {"cpu": model, "cores": os.cpu_count() or 0, "memory_gb": round(psutil.virtual_memory().total / 1e9)}
 
 
 def _start() -> None:

@@ -5,7 +5,6 @@
 | `SCENARIO` | words separated by commas, such as `join,crash`; default all |
 | `CONTENDER` | names separated by commas; default all |
 | `BENCH_REPORT` | a file for the figures as JSON |
-| `BENCH_PLOTS` | the directory for the plots; empty for none. Default `docs/bench`, or none for a smoke run |
 | `BENCH_QUICK` | `1` for a smoke run: a few seconds each, figures that prove nothing |
 | `BENCH_RATE` | requests a second of `live`, instead of its default |
 """
@@ -19,8 +18,6 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-PLOTS = Path(__file__).resolve().parents[2] / "docs" / "bench"
-
 
 class WrongUsage(Exception):
     """A variable has an invalid value."""
@@ -28,12 +25,11 @@ class WrongUsage(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The scenarios and contenders to run, and the files for the results."""
+    """The scenarios and contenders to run, and the file for the results."""
 
     scenarios: frozenset[str]
     contenders: frozenset[str]
     report: Path | None
-    plots: Path | None
     quick: bool
     rate: int | None = None
 
@@ -50,12 +46,11 @@ def options_of(environ: Mapping[str, str], scenarios: Collection[str], contender
     rate = environ.get("BENCH_RATE", "")
     if rate and not (rate.isdecimal() and int(rate)):
         raise WrongUsage(f"BENCH_RATE={rate}: may be a number of requests a second, from 1")
-    report, plots = environ.get("BENCH_REPORT", ""), environ.get("BENCH_PLOTS", "" if quick == "1" else str(PLOTS))
+    report = environ.get("BENCH_REPORT", "")
     return Options(
         scenarios=_chosen(environ, "SCENARIO", scenarios),
         contenders=_chosen(environ, "CONTENDER", contenders),
         report=Path(report) if report else None,
-        plots=Path(plots) if plots else None,
         quick=quick == "1",
         rate=int(rate) if rate else None,
     )

@@ -1,11 +1,4 @@
-"""The generated part of `docs/bench.md`: goals, tables, plots and the contenders that were not measured.
-
-This module only reads the report and lists the plots. `tools/generated_docs.py` writes the page:
-
-    make bench BENCH_REPORT=/tmp/report.json
-    .venv/bin/python -m tests.bench.merge docs/bench/results.json /tmp/report.json
-    .venv/bin/python -m tools.generated_docs
-"""
+"""The tables of `docs/bench.md`: a selection from one run. `tools/generated_docs.py` writes them into the page."""
 
 from __future__ import annotations
 
@@ -13,92 +6,118 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tests.bench.goals import GOALS, SCALE_GOALS, SIZES, Goal, verdicts
-from tests.bench.machine import ABOUT, SPEED, slowness
-from tests.bench.report import GOAL_HEAD, Report, bound_of, goal_row, measured_in, reasons_in, rows_of, scenarios_of
+from tests.bench.machine import ABOUT
+from tests.bench.report import Report, measured_in, shown
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
-    from tests.bench.figures import Figures
+RESULTS: Final = Path(__file__).resolve().parents[2] / "docs" / "bench" / "results.json"
 
-FOLDER: Final = Path(__file__).resolve().parents[2] / "docs" / "bench"
-RESULTS: Final = FOLDER / "results.json"
+TABLES: Final = {
+    "With real agents": (
+        ("agent starts, to first response: median, 5 agents", "join_5", "p50_s"),
+        ("of that, after the balancer's agent knows it", "join_5", "visible_p50_s"),
+        ("agent starts, to first response: median, 50 agents", "join_50", "p50_s"),
+        ("agent stops, to last request: median, 5 agents", "leave_5", "p50_s"),
+        ("the same, 50 agents", "leave_50", "p50_s"),
+        ("50 nodes at once, until all serve", "burst", "p50_s"),
+        ("crash: failed requests", "crash", "failed"),
+        ("crash: highest latency", "crash", "longest_s"),
+        ("churn: failed requests", "churn", "failed"),
+        ("churn: reloads", "churn", "reloads"),
+        ("churn: p99 latency", "churn", "p99_s"),
+        ("churn: CPU time for a change", "churn", "cpu_ms_per_event"),
+        ("template edits: failed requests", "template", "failed"),
+        ("template edits: until applied, median", "template", "edit_p50_s"),
+        ("live: failed requests", "live", "failed"),
+        ("live: new host name", "live", "host_p50_s"),
+        ("live: new service", "live", "service_p50_s"),
+        ("live: renewed certificate", "live", "certificate_p50_s"),
+    ),
+    "Large clusters": (
+        ("10 members: join, median", "scale_10", "join_p50_s"),
+        ("1,000 members: join, median", "scale_1000", "join_p50_s"),
+        ("10,000 members: join, median", "scale_10000", "join_p50_s"),
+        ("10,000 members: join, p99", "scale_10000", "join_p99_s"),
+        ("10,000 members: CPU time for a new weight", "scale_10000", "weight_cpu_ms_per_event"),
+        ("the same while all servers are in slow start", "scale_10000", "slow_start_cpu_ms_per_event"),
+        ("10,000 members: 500 joins at once", "scale_10000", "burst_join_s"),
+        ("10,000 members: slowest new weight beside bursts", "scale_10000", "beside_burst_longest_s"),
+        ("10,000 members: restart of the daemon", "scale_10000", "restart_s"),
+        ("10,000 members: idle CPU, share of a core", "scale_10000", "idle_cpu_percent"),
+        ("10 members: memory of the daemon", "scale_10", "rss_mb"),
+        ("10,000 members: memory of the daemon", "scale_10000", "rss_mb"),
+        ("10,000 members: memory of its rendering process", "scale_10000", "renderer_rss_mb"),
+        ("1,000 services: join, median", "services", "join_p50_s"),
+        ("1,000 services: new service", "services", "add_service_s"),
+        ("10 members: `rosterd status`", "scale_10", "command_status_s"),
+    ),
+}
+"""Lower is better in all rows."""
+
+PROXIES: Final = {
+    "shipped": "HAProxy with the shipped configuration",
+    "one_route": "the same with one path route",
+    "many_routes": "the same with 1,000 path routes",
+    "minimal": "minimal HAProxy with the same forwarding headers",
+    "traefik": "Traefik",
+}
+_CONTROL: Final = "static"
 
 
 def section() -> str:
-    """Return the results as Markdown, or only the goals if there are no results."""
-    report: Report = json.loads(RESULTS.read_text(encoding="utf-8")) if RESULTS.exists() else {}
-    pictures = sorted(path.name for path in FOLDER.glob("*.png"))
-    return "\n".join([*_goals(report), *_tables(report, pictures), *_left_out(report), ""])
-
-
-def _goals(report: Mapping[str, Mapping[str, Figures]]) -> Iterator[str]:
-    yield from _about(report)
-    found = {verdict.goal: goal_row(verdict) for verdict in verdicts(report)}
-    at_sizes = {(goal.scenario, goal.figure): goal for goal in GOALS if goal.is_at_a_size}
-    rows = (found.get(goal, [goal.what, bound_of(goal), "", "not measured", ""]) for goal in GOALS)
-    yield from _table(GOAL_HEAD, (row for goal, row in zip(GOALS, rows, strict=True) if not goal.is_at_a_size))
-    yield from ("The goals of `scale`: measured / at most, and for a miss the estimate for the first machine:", "")
-    yield from _table(
-        ["members", *(f"{size:,}" for size in SIZES)],
-        (
-            [what, *(_cell(at_sizes.get((f"scale_{size}", figure)), found) for size in SIZES)]
-            for figure, what, _ in SCALE_GOALS
-        ),
+    """Return the results as Markdown."""
+    report: Report = json.loads(RESULTS.read_text(encoding="utf-8"))
+    about = report[ABOUT]
+    machine = about["machine"]
+    versions = ", ".join(f"{name} {figures['version']}" for name, figures in about.items() if "version" in figures)
+    run = (
+        f"One run of `make bench` at commit {about['run'].get('commit')}, on {machine['cores']} cores of an "
+        f"{machine.get('cpu')} with {machine.get('memory_gb')} GB: {versions}."
     )
+    lines = ["", run, ""]
+    for title, rows in TABLES.items():
+        lines += [f"### {title}", "", *_comparison(report, rows)]
+    return "\n".join([*lines, "### Throughput", "", *_throughput(report), ""])
 
 
-def _cell(goal: Goal | None, found: Mapping[Goal, Sequence[str]]) -> str:
-    """Return the cell for a goal at one size, in a table with a column for each size."""
-    if goal is None:
-        return ""
-    _, bound, measured, verdict, first = found.get(goal, ("", bound_of(goal), "not measured", "", ""))
-    estimate = f" ({first})" if first and verdict == "MISSED" else ""
-    return f"{measured} / {bound} {verdict}{estimate}".rstrip()
+def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterator[str]:
+    """Yield a table with a column for each contender. The best value of a row is bold, if the values differ."""
+    values = [
+        {name: figures[figure] for name, figures in measured_in(report.get(scenario, {})).items() if figure in figures}
+        for _, scenario, figure in rows
+    ]
+    names = list(dict.fromkeys(name for row in values for name in row))
+    lines = []
+    for (words, _, figure), row in zip(rows, values, strict=True):
+        rivals = {value for name, value in row.items() if name != _CONTROL}
+        best = min(rivals) if len(rivals) > 1 else None
+        cells = {
+            name: f"**{shown(figure, value)}**" if value == best and name != _CONTROL else shown(figure, value)
+            for name, value in row.items()
+        }
+        lines.append([words, *(cells.get(name, "") for name in names)])
+    return _table(["", *names], lines)
 
 
-def _about(report: Mapping[str, Mapping[str, Figures]]) -> Iterator[str]:
-    about = report.get(ABOUT, {})
-    if not about:
-        yield from ("", "No figures yet.", "")
-        return
-    versions = [f"{name} {figures['version']}" for name, figures in about.items() if "version" in figures]
-    yield from ("", f"Measured on {about['machine']['cores']} cores; {'; '.join(versions)}.", "")
-    speeds = {name.removeprefix(SPEED): figures for name, figures in about.items() if name.startswith(SPEED)}
-    if speeds:
-        yield from ("How fast the machine was, by scenario (`tests/bench/machine.py`):", "")
-        factors = (f"{slowness(about, scenario):.2g} x" for scenario in speeds)
-        yield from _table(["", *speeds], [*rows_of(speeds), ["slower than the first machine", *factors]])
-
-
-def _tables(report: Mapping[str, Mapping[str, Figures]], pictures: Sequence[str]) -> Iterator[str]:
-    drawn: set[str] = set()
-    for scenario, contenders in scenarios_of(report):
-        word = scenario.partition("_")[0]
-        measured = measured_in(contenders)
-        if not measured:
-            continue
-        yield from (f"### `{scenario}`", "")
-        if f"{word}.png" in pictures and word not in drawn:
-            drawn.add(word)
-            yield from (f"![{word}](bench/{word}.png)", "")
-        yield from _table(["figure", *measured], rows_of(measured))
-
-
-def _left_out(report: Mapping[str, Mapping[str, Figures]]) -> Iterator[str]:
-    reasons = reasons_in(report)
-    if reasons:
-        yield from ("### Not measured", "")
-        yield from _table(["contender", "why"], ([names, reason] for reason, names in reasons.items()))
+def _throughput(report: Report) -> Iterator[str]:
+    figures = report.get("throughput", {}).get("rosterd", {})
+    rows = (
+        [
+            f"{words} {figures.get(f'{name}_version', '')}".strip(),
+            f"{figures[f'{name}_rps']:,}",
+            f"{figures[f'{name}_rps'] / figures['minimal_rps']:.2f}",
+            f"{figures[f'{name}_cpu_us']:.1f} µs",
+        ]
+        for name, words in PROXIES.items()
+        if f"{name}_rps" in figures
+    )
+    return _table(["", "requests a second", "ratio to minimal", "CPU time for a request"], rows)
 
 
 def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
-    yield _line(head)
+    yield f"| {' | '.join(head)} |"
     yield "|" + "---|" * len(head)
-    yield from map(_line, rows)
+    yield from (f"| {' | '.join(cells)} |" for cells in rows)
     yield ""
-
-
-def _line(cells: Sequence[str]) -> str:
-    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rosterd.policy.rules import free_id
-from tests.bench.accounting import usage
+from tests.bench.accounting import cpu_s
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
 from tests.bench.played_agent import web_name
 from tests.bench.waiting import FINE_S
@@ -62,12 +62,12 @@ class Place:
 
     def one_by_one(self, kind: str, nodes: Sequence[str], change: Callable[[str], float], idle_share: float) -> Figures:
         """Change each node once, and return the times and the processor time."""
-        begin, before = time.monotonic(), usage(self.cluster.daemon.pid)
+        begin, before = time.monotonic(), cpu_s(self.cluster.daemon.pid)
         took = []
         for node in nodes:
             took.append(change(node))
             time.sleep(_PAUSE_S)
-        used, span = usage(self.cluster.daemon.pid).own_s - before.own_s, time.monotonic() - begin
+        used, span = cpu_s(self.cluster.daemon.pid) - before, time.monotonic() - begin
         figures: Figures = spread(took, 0.5, 0.99, prefix=f"{kind}_")
         figures[f"{kind}_cpu_ms_per_event"] = cpu_ms_per_event(used, idle_share, span, len(nodes))
         return figures

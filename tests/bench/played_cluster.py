@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from tests.bench.children import WEB_PORT, WebFarm
 from tests.bench.contenders.rosterd import DaemonProcess
 from tests.bench.played_agent import PlayedAgent
+from tests.compat.releases import PRESENT, Release
 from tests.support.haproxy_process import HAProxyProcess
 from tests.support.loopback import free_address
 
@@ -38,18 +39,22 @@ class PlayedCluster:
 
 @contextmanager
 def played_cluster(
-    directory: Path, members: int, environ: Mapping[str, str] = MappingProxyType({})
+    directory: Path,
+    members: int,
+    environ: Mapping[str, str] = MappingProxyType({}),
+    release: Release = PRESENT,
+    prefix: tuple[str, ...] = (),
 ) -> Iterator[PlayedCluster]:
     """Create a cluster in an existing directory. HAProxy and the daemon are not started, but stopped at the end.
 
-    `environ` is added to the environment of the daemon.
+    `environ` is added to the environment of the daemon, and `prefix` goes before HAProxy's command.
     """
     addresses = tuple(free_address(WEB_PORT) for _ in range(members))
-    haproxy = HAProxyProcess(directory)
+    haproxy = HAProxyProcess(directory, prefix=prefix)
     with WebFarm() as farm, PlayedAgent(addresses) as agent:
         for address in addresses:
             farm.open(address)
-        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ)
+        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ, release)
         try:
             yield PlayedCluster(addresses, farm, agent, haproxy, daemon)
         finally:

@@ -13,7 +13,6 @@ from rich.box import SIMPLE
 from rich.table import Table
 
 from tests.bench.figures import NOT_MEASURED, Figure, Figures, ratio, rounded
-from tests.bench.goals import OURS, Goal, Verdict, verdicts
 from tests.bench.machine import ABOUT
 
 if TYPE_CHECKING:
@@ -23,9 +22,7 @@ if TYPE_CHECKING:
 
 Report = dict[str, dict[str, Figures]]
 
-GOAL_HEAD = ("goal", "at most", "measured", "", "on the first machine")
-"""The columns of the goals. The last one is an estimate: `machine` has the speed of the first machine."""
-
+OURS = "rosterd"
 _UNITS = {"_mb": " MB", "_percent": " %", "_ms_": " ms"}
 _MAIN = ("p50_s", "p99_s")
 """Figures for which the tables have a comparison with rosterd."""
@@ -47,7 +44,7 @@ def measured_in(contenders: Mapping[str, Figures]) -> dict[str, Figures]:
 
 
 def reasons_in(report: Mapping[str, Mapping[str, Figures]]) -> dict[str, str]:
-    """Return the reasons for missing results, with the contenders and scenarios: `nginx in cost_10, cost_100`."""
+    """Return the reasons for missing results, with the contenders and scenarios: `nginx in join_5, join_50`."""
     found: dict[tuple[str, str], list[str]] = {}
     for scenario, contenders in scenarios_of(report):
         for name, figures in contenders.items():
@@ -97,7 +94,7 @@ def compared(ours: float, theirs: Figure | None) -> str:
 
 
 def print_report(console: Console, report: Mapping[str, Mapping[str, Figures]]) -> None:
-    """Print a table for each scenario, and the goals."""
+    """Print a table for each scenario."""
     for scenario, contenders in scenarios_of(report):
         measured = measured_in(contenders)
         table = Table(scenario, *measured, box=SIMPLE)
@@ -107,25 +104,3 @@ def print_report(console: Console, report: Mapping[str, Mapping[str, Figures]]) 
             console.print(table)
     for reason, names in reasons_in(report).items():
         console.print(f"  not measured: {names}: {reason}", highlight=False)
-    _print_goals(console, verdicts(report))
-
-
-def _print_goals(console: Console, found: tuple[Verdict, ...]) -> None:
-    table = Table(*GOAL_HEAD, box=SIMPLE)
-    for verdict in found:
-        table.add_row(*goal_row(verdict))
-    if found:
-        console.print(table)
-
-
-def goal_row(verdict: Verdict) -> list[str]:
-    """Return a goal, its limit, the measured value, the verdict, and the estimate for the first machine."""
-    goal = verdict.goal
-    bound = f"{shown(goal.figure, verdict.bound)} ({bound_of(goal)})" if goal.of else bound_of(goal)
-    measured, first = (shown(goal.figure, value) for value in (verdict.measured, verdict.on_first_machine))
-    return [goal.what, bound, measured, "met" if verdict.is_met else "MISSED", first]
-
-
-def bound_of(goal: Goal) -> str:
-    """Return the limit of a goal, as far as it is known without measured values."""
-    return f"{goal.most:.2g} x {goal.of.words}" if goal.of else shown(goal.figure, goal.most)

@@ -19,7 +19,7 @@ TREE = Path(__file__).parents[2]
 
 def start(report: Path, **variables: str) -> subprocess.Popen[str]:
     """Start a smoke run in a session of its own, by which its processes can be found."""
-    environ = {"BENCH_QUICK": "1", "BENCH_REPORT": str(report), "BENCH_PLOTS": ""} | variables
+    environ = {"BENCH_QUICK": "1", "BENCH_REPORT": str(report)} | variables
     return subprocess.Popen(
         [sys.executable, "-m", "tests.bench"],
         cwd=TREE,

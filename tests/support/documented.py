@@ -71,14 +71,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",
     ),
-    "takes most of an hour; tests/integration/test_bench.py runs each of its parts once": (
-        "make bench",
-        "make bench SCENARIO=scale,cost,agents CONTENDER=rosterd,nginx,envoy BENCH_REPORT=/tmp/report.json",
-    ),
-    "changes the documentation": (
-        ".venv/bin/python -m tests.bench.merge docs/bench/results.json /tmp/report.json",
-        ".venv/bin/python -m tools.generated_docs",
-    ),
     "takes half an hour; tests/faults/test_soak.py runs a short one": ("make soak MINUTES=30",),
     "needs a container engine; tests/e2e does the same with one": (
         "make deb",

@@ -1,4 +1,4 @@
-"""rosterd as it is shipped, and a second time with a reload for every change.
+"""rosterd as it is shipped, with a reload for every change, and in its last release.
 
 Its settings are those of `haproxy/rosterd.toml` with paths and addresses of the benchmark. The template is the shipped
 one.
@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, ClassVar
 
 from typing_extensions import override
 
-from tests.bench.accounting import living_children_s, usage
+from tests.bench.accounting import cpu_s
 from tests.bench.contenders.contender import Contender, end, replace
 from tests.bench.contenders.shipped import master_reloads, settings_text, worker_pid
 from tests.bench.waiting import until
+from tests.compat.releases import PRESENT, SECOND, Release, install
 from tests.support.balancer import ADMIN_PORT, TEMPLATE
 from tests.support.haproxy_process import HAProxyProcess
 
@@ -34,8 +35,14 @@ class DaemonProcess:
     """`rosterd run` beside a HAProxy, with all files in `directory`."""
 
     def __init__(
-        self, directory: Path, haproxy: HAProxyProcess, rpc: tuple[str, int], environ: Mapping[str, str]
+        self,
+        directory: Path,
+        haproxy: HAProxyProcess,
+        rpc: tuple[str, int],
+        environ: Mapping[str, str],
+        release: Release = PRESENT,
     ) -> None:
+        self.program = release.program or (sys.executable, "-m", "rosterd")
         self.haproxy = haproxy
         # The files have their own directory, as on a real balancer. rosterd watches it, and logs are elsewhere.
         etc = directory / "etc"
@@ -46,7 +53,7 @@ class DaemonProcess:
         self.admin = (haproxy.address, ADMIN_PORT)
         self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
-        self.template.write_text(TEMPLATE.read_text(encoding="utf-8"), encoding="utf-8")
+        self.template.write_bytes((release.tree / "haproxy" / TEMPLATE.name).read_bytes())
         self.settings.write_text(settings_text(haproxy, self.template, rpc, self.admin), encoding="utf-8")
 
     @property
@@ -60,7 +67,7 @@ class DaemonProcess:
         """Start the daemon, and return at once."""
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "rosterd", "run", "--settings", str(self.settings)],
+                [*self.program, "run", "--settings", str(self.settings)],
                 env=os.environ | dict(self._environ),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -101,7 +108,13 @@ class Rosterd(Contender):
     def __init__(self, directory: Path, joins: tuple[str, ...]) -> None:
         super().__init__(directory, joins)
         self._haproxy = HAProxyProcess(directory)
-        self._daemon = DaemonProcess(directory, self._haproxy, self.agent.rpc_address, self.environ)
+        self._daemon = DaemonProcess(
+            directory, self._haproxy, self.agent.rpc_address, self.environ, self.release(directory)
+        )
+
+    @classmethod
+    def release(cls, directory: Path) -> Release:  # noqa: ARG003  a released version is installed there
+        return PRESENT
 
     @property
     @override
@@ -132,9 +145,7 @@ class Rosterd(Contender):
 
     @override
     def control_cpu_s(self) -> float:
-        used = usage(self._daemon.pid)
-        # The children are the rendering process and the checks of a configuration (`haproxy -c`).
-        return used.own_s + used.children_s + living_children_s(self._daemon.pid)
+        return cpu_s(self._daemon.pid)
 
 
 class RosterdReload(Rosterd):
@@ -142,3 +153,17 @@ class RosterdReload(Rosterd):
 
     name = "rosterd_reload"
     environ: ClassVar[Mapping[str, str]] = {"ROSTERD_PROXY__APPLY_MODE": "reload"}
+
+
+class LastRelease(Rosterd):
+    """The last release with its own template, installed from the git history."""
+
+    name = SECOND
+    only_in = frozenset({"churn", "scale", "services"})
+
+    @classmethod
+    @override
+    def release(cls, directory: Path) -> Release:
+        release = install(SECOND, directory / "release")
+        release.python("-m", "compileall", "-q", "daemon")
+        return release

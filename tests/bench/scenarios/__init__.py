@@ -1,6 +1,6 @@
 """The scenarios, in the order of their runs and of the tables."""
 
-from tests.bench.scenarios import agents, burst, churn, cost, crash, live, membership, scale, services, template
+from tests.bench.scenarios import agents, burst, churn, crash, live, membership, scale, services, template, throughput
 from tests.bench.scenarios.scenario import Scenario
 
 SCENARIOS: tuple[Scenario, ...] = (
@@ -10,7 +10,7 @@ SCENARIOS: tuple[Scenario, ...] = (
     burst.SCENARIO,
     template.SCENARIO,
     live.SCENARIO,
-    cost.SCENARIO,
+    throughput.SCENARIO,
     scale.SCENARIO,
     services.SCENARIO,
     agents.SCENARIO,

@@ -1,6 +1,6 @@
 """agents: the same changes beside real agents and beside the fake agent of the tests.
 
-`cost` and `scale` use the fake agent, because thousands of real agents do not fit on one machine. This scenario uses
+`scale` and `services` use the fake agent, because thousands of real agents do not fit on one machine. This scenario uses
 both with the same number of members, to show that the figures with the fake one are valid. The balancer's agent is a
 web node and changes its own weight. Its member table has the change at once, so the figures include no gossip. A real
 agent answers the request only after it has informed the others, so another thread waits for the answer.
@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from tests.bench.accounting import usage
+from tests.bench.accounting import cpu_s
 from tests.bench.contenders.rosterd import DaemonProcess
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
 from tests.bench.place import until_weight
@@ -34,10 +34,10 @@ def _measure(bench: Bench, daemon: DaemonProcess, rpc: tuple[str, int], server: 
     """Change the weight of the agent's own member several times."""
     daemon.start_both()
     time.sleep(bench.of(_IDLE_S, 1))
-    begin, before = time.monotonic(), usage(daemon.pid).own_s
+    begin, before = time.monotonic(), cpu_s(daemon.pid)
     time.sleep(bench.of(_IDLE_S, 1))
-    idle_share = (usage(daemon.pid).own_s - before) / (time.monotonic() - begin)
-    begin, before, took = time.monotonic(), usage(daemon.pid).own_s, []
+    idle_share = (cpu_s(daemon.pid) - before) / (time.monotonic() - begin)
+    begin, before, took = time.monotonic(), cpu_s(daemon.pid), []
     questions = SerfQuestions(rpc)
     with ThreadPoolExecutor(1) as other:
         for number in range(bench.of(40, 3)):
@@ -49,7 +49,7 @@ def _measure(bench: Bench, daemon: DaemonProcess, rpc: tuple[str, int], server: 
             answer.result()
             time.sleep(_PAUSE_S)
     questions.close()
-    used, span = usage(daemon.pid).own_s - before, time.monotonic() - begin
+    used, span = cpu_s(daemon.pid) - before, time.monotonic() - begin
     return {
         **spread(took, 0.5, 0.99, prefix="weight_"),
         "weight_cpu_ms_per_event": cpu_ms_per_event(used, idle_share, span, len(took)),

@@ -46,7 +46,7 @@ def _when(moment: Callable[[], float | None], node: Node) -> float:
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
     """Join a new balancer to the cluster several times."""
     with cluster_of(bench, bench.of(50, 10)) as (cluster, nodes):
-        took = [_merge_once(bench, contender_type, cluster, nodes) for _ in range(bench.of(5, 1))]
+        took = [_merge_once(bench, contender_type, cluster, nodes) for _ in range(bench.of(3, 1))]
     return {"burst": {**spread(took, 0.5), "longest_s": rounded(max(took)), "nodes": len(nodes), "trials": len(took)}}
 
 

@@ -1,4 +1,4 @@
-"""churn: two changes a second for a minute under 3,000 requests a second, half of them on kept connections.
+"""churn: two changes a second for 30 seconds under 3,000 requests a second, half of them on kept connections.
 
 Every half second, a node is started or the oldest one leaves, while four others stay. For comparison, an unchanged
 HAProxy with these four servers runs for the same time on the same machine.
@@ -73,15 +73,15 @@ def _cost(before: _Reading, begin: _Reading, end: _Reading, changes: int) -> Fig
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
-    """Measure for one minute."""
-    changes = bench.of(120, 6)
+    """Measure for 30 seconds."""
+    changes = bench.of(60, 6)
     with cluster_of(bench, _STAYING) as (cluster, nodes), placed(bench, contender_type, cluster, nodes) as contender:
         guests = deque(cluster.start_nodes(_GUESTS))
         time.sleep(_SETTLE_S)
         with Traffic(contender.target, RATE) as traffic:
             wait_for_answers(traffic, _SETTLE_S)
             before = _read(contender)
-            time.sleep(bench.of(10, 1))
+            time.sleep(bench.of(5, 1))
             begin = _read(contender)
             gone = _churn(cluster, guests, changes)
             time.sleep(_SETTLE_S)

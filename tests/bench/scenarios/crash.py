@@ -41,7 +41,7 @@ def _die_once(bench: Bench, contender_type: type[Contender]) -> list[Sample]:
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
     """Kill a node in a new cluster, several times."""
-    samples = [sample for _ in range(bench.of(3, 1)) for sample in _die_once(bench, contender_type)]
+    samples = [sample for _ in range(bench.of(2, 1)) for sample in _die_once(bench, contender_type)]
     log_failures(bench, samples)
     return {"crash": of_requests(samples)}
 

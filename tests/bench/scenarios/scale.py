@@ -1,9 +1,9 @@
 """scale: the cost of one change among 10, 1,000 and 10,000 members.
 
-The agent is the fake one of the tests, as in `cost`. HAProxy and the web servers are real. The time of a change starts
-when the agent shows it, and ends when HAProxy's runtime API does: the server gets requests with its weight, or is
-removed. nginx, Envoy and HAProxy without the daemon get single servers beside the same number of others
-(`joins_of_others`).
+The agent is the fake one of the tests, since so many real ones do not fit on one machine. HAProxy and the web servers
+are real. The time of a change starts when the agent shows it, and ends when HAProxy's runtime API does: the server gets
+requests with its weight, or is removed. nginx, Envoy and HAProxy without the daemon get single servers beside the same
+number of others (`joins_of_others`).
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.bench.accounting import usage
+from tests.bench.accounting import cpu_s
 from tests.bench.at_rest import answers, commands, idle, restart
-from tests.bench.bursts import beside_bursts, burst, half_fail
+from tests.bench.bursts import beside_bursts, burst, half_fail, until_all_serve
 from tests.bench.children import Traffic, wait_for_answers
 from tests.bench.contenders.driven import DrivenByFile
 from tests.bench.contenders.shipped import master_reloads
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.bench.contenders.contender import Contender
+    from tests.compat.releases import Release
 
 SIZES = (10, 1_000, 10_000)
 RATE = 500.0
@@ -41,8 +42,8 @@ _SETTLE_S = 5.0
 
 
 def _single_changes(place: Place, idle_share: float) -> Figures:
-    """Change the same nodes one by one: first joins, then new weights, then leaves."""
-    agent, nodes = place.cluster.agent, place.cluster.new_web_servers(place.bench.of(30, 3))
+    """Change nodes one by one: a hundred joins, for their p99, then thirty new weights and leaves."""
+    agent, nodes = place.cluster.agent, place.cluster.new_web_servers(place.bench.of(100, 3))
     kinds: dict[str, Callable[[str], float]] = {
         "join": lambda node: timed(partial(agent.join, node), partial(place.until_weight, node, 100)),
         "weight": place.change_weight,
@@ -50,7 +51,8 @@ def _single_changes(place: Place, idle_share: float) -> Figures:
     }
     figures: Figures = {}
     for kind, change in kinds.items():
-        figures |= place.one_by_one(kind, nodes, change, idle_share)
+        figures |= place.one_by_one(kind, nodes if kind == "join" else nodes[:30], change, idle_share)
+    place.remove_nodes(nodes[30:])
     return figures
 
 
@@ -67,16 +69,16 @@ def _beside_failures(place: Place, idle_share: float) -> Figures:
 
 
 def _steady_changes(place: Place) -> Figures:
-    """Change ten weights a second for a minute under load."""
+    """Change ten weights a second under load."""
     nodes = place.add_serving_nodes(10)
-    span, reloads = place.bench.of(60, 2), master_reloads(place.cluster.haproxy)
+    span, reloads = place.bench.of(15, 2), master_reloads(place.cluster.haproxy)
     with Traffic((place.cluster.haproxy.address, place.cluster.haproxy.port), RATE) as traffic:
         wait_for_answers(traffic, _SETTLE_S)
-        begin, before = time.monotonic(), usage(place.cluster.daemon.pid)
+        begin, before = time.monotonic(), cpu_s(place.cluster.daemon.pid)
         for number in range(int(span * _CHANGES_EACH_SECOND)):
             place.cluster.agent.set_tags(nodes[number % len(nodes)], {"weight": str(1 + number % 99)})
             wait_until(begin + (number + 1) / _CHANGES_EACH_SECOND)
-        used = usage(place.cluster.daemon.pid).own_s - before.own_s
+        used = cpu_s(place.cluster.daemon.pid) - before
     requests = of_requests([sample for sample in traffic.samples if sample.due >= begin])
     place.cluster.agent.leave(*nodes)
     return {
@@ -87,10 +89,25 @@ def _steady_changes(place: Place) -> Figures:
     }
 
 
-def _of_size(bench: Bench, members: int) -> Figures:
+def _in_slow_start(bench: Bench, release: Release, members: int) -> Figures:
+    """Change weights while all other servers are in slow start."""
     directory = bench.folder()
     directory.mkdir()
-    with played_cluster(directory, members) as cluster:
+    with played_cluster(directory, 10, release=release) as cluster:
+        with cluster.daemon.settings.open("a", encoding="utf-8") as settings:
+            settings.write("max_servers = 20_000\nslow_start_s = 3600\n")
+        cluster.daemon.start_both()
+        place, nodes = Place(bench, cluster), cluster.new_web_servers(members)
+        cluster.agent.join(*nodes)
+        until_all_serve(place, nodes)
+        idle_share, _ = idle(place)
+        return place.one_by_one("slow_start", cluster.addresses, place.change_weight, idle_share)
+
+
+def _of_size(bench: Bench, release: Release, members: int) -> Figures:
+    directory = bench.folder()
+    directory.mkdir()
+    with played_cluster(directory, members, release=release) as cluster:
         with cluster.daemon.settings.open("a", encoding="utf-8") as settings:
             settings.write("max_servers = 20_000\n")  # for the service at the end of the file
         place = Place(bench, cluster)
@@ -126,7 +143,10 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
     sizes = SIZES if not bench.quick else SIZES[:1]
     if issubclass(contender_type, DrivenByFile):
         return {f"scale_{size}": by_file(bench, contender_type(bench.folder(), ()), size) for size in sizes}
-    return {f"scale_{members}": _of_size(bench, members) for members in sizes}
+    release = contender_type.release(bench.folder())
+    results = {f"scale_{members}": _of_size(bench, release, members) for members in sizes}
+    results[f"scale_{sizes[-1]}"] |= _in_slow_start(bench, release, sizes[-1])
+    return results
 
 
 _NO_FAKE = "needs real agents, which do not fit on one machine in this number"

@@ -12,7 +12,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.bench.accounting import usage
+from tests.bench.accounting import cpu_s
 from tests.bench.at_rest import answers, commands, idle, restart
 from tests.bench.children import WEB_PORT
 from tests.bench.contenders.contender import replace
@@ -26,7 +26,7 @@ from tests.bench.scenarios.scenario import Bench, Results, Scenario
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from tests.bench.contenders.contender import Contender
+    from tests.bench.contenders.rosterd import Rosterd
 
 SERVERS = 10
 """The number of servers in a service, and of services in a group."""
@@ -63,11 +63,11 @@ def _changes(
 ) -> Figures:
     """Make changes of one kind one by one."""
     took, daemon = [], place.cluster.daemon
-    begin, before = time.monotonic(), usage(daemon.pid)
+    begin, before = time.monotonic(), cpu_s(daemon.pid)
     for node in nodes:
         took.append(timed(partial(act, node), partial(wait, node)))
         time.sleep(0.2)
-    used, span = usage(daemon.pid).own_s - before.own_s, time.monotonic() - begin
+    used, span = cpu_s(daemon.pid) - before, time.monotonic() - begin
     return spread(took, 0.5, 0.99, prefix=f"{kind}_") | {
         f"{kind}_cpu_ms_per_event": cpu_ms_per_event(used, 0.0, span, len(took))
     }
@@ -109,12 +109,12 @@ def _edits(place: Place, services: int, member: str) -> Figures:
     return figures | {"edit_reloads": master_reloads(haproxy) - reloads}
 
 
-def run(bench: Bench, _contender_type: type[Contender]) -> Results:
+def run(bench: Bench, contender_type: type[Rosterd]) -> Results:
     """Measure with a thousand services."""
     services = bench.of(1_000, 40)
     directory = bench.folder()
     directory.mkdir()
-    with played_cluster(directory, 0) as cluster:
+    with played_cluster(directory, 0, release=contender_type.release(directory)) as cluster:
         settings, place = cluster.daemon.settings, Place(bench, cluster)
         settings.write_text(settings_of(settings.read_text(encoding="utf-8"), services), encoding="utf-8")
         members: list[str] = []

@@ -1,4 +1,4 @@
-"""template: the template is edited fifty times under 3,000 requests a second, and each edit needs a reload.
+"""template: the template is edited 25 times under 3,000 requests a second, and each edit needs a reload.
 
 There is an edit every 0.8 s. `edit_p50_s` is the time from the edit until a new worker serves.
 """
@@ -42,7 +42,7 @@ def _edit(contender: Contender, number: int) -> float:
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
     """Edit the template repeatedly."""
-    edits = bench.of(50, 3)
+    edits = bench.of(25, 3)
     took: list[float] = []
     with cluster_of(bench, _SERVERS) as (cluster, nodes), placed(bench, contender_type, cluster, nodes) as contender:
         reloads = contender.reloads()

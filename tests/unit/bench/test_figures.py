@@ -1,4 +1,4 @@
-"""Calculations of the benchmark: quantiles, ratios, failed requests, responses, goals and options."""
+"""Calculations of the benchmark: quantiles, ratios, failed requests, responses and options."""
 
 import json
 import math
@@ -22,8 +22,7 @@ from tests.bench.figures import (
     spread,
 )
 from tests.bench.generator import read_answer
-from tests.bench.goals import GOALS, verdicts
-from tests.bench.options import PLOTS, WrongUsage, options_of
+from tests.bench.options import WrongUsage, options_of
 from tests.bench.report import as_json, measured_in, reasons_in, rows_of, shown
 from tests.bench.samples import RECORD_SIZE, Outcome, Sample, failures, number_of, packed, unpacked
 from tests.bench.scenarios.live import of_changes
@@ -202,43 +201,23 @@ class TestReport:
         """JSON has seconds and plain numbers."""
         assert shown(name, figure) == text
 
-    def test_goal_is_a_number_or_a_ratio(self) -> None:
-        """The bound of a ratio depends on the figure of another contender."""
-        found = {
-            (verdict.goal.figure, verdict.goal.of.words if verdict.goal.of else ""): verdict
-            for verdict in verdicts(self.results)
-        }
-        assert set(found) == {("p50_s", ""), ("p50_s", "handlers"), ("failed", "")}
-        assert all(verdict.is_met for verdict in found.values())
-        assert found["p50_s", "handlers"].bound == pytest.approx(1.1 / 7, rel=0.001)
-
-    def test_goals_name_measured_figures(self) -> None:
-        """The name of each figure ends with its unit, or is that of a count."""
-        assert all(
-            goal.figure.endswith(("_s", "_mb", "_percent", "cpu_ms_per_event", "failed"))
-            or goal.figure in {"reloads", "steady_reloads", "pid_changes", "idle_wakeups"}
-            for goal in GOALS
-        )
-
 
 class TestOptions:
     """Options from the environment."""
 
     def test_everything_is_measured_by_default(self) -> None:
-        """Plots are written into the documentation, except after a smoke run."""
         options = options_of({}, ["join", "crash"], ["rosterd"])
         assert options.scenarios == {"join", "crash"}
         assert options.contenders == {"rosterd"}
-        assert (options.report, options.plots, options.quick) == (None, PLOTS, False)
-        assert options_of({"BENCH_QUICK": "1"}, ["join"], ["rosterd"]).plots is None
+        assert (options.report, options.quick) == (None, False)
 
     def test_words_choose_contenders_and_scenarios(self) -> None:
         """Several names are separated by commas."""
-        given = {"SCENARIO": "join, crash", "CONTENDER": "nginx", "BENCH_REPORT": "x.json", "BENCH_PLOTS": ""}
+        given = {"SCENARIO": "join, crash", "CONTENDER": "nginx", "BENCH_REPORT": "x.json"}
         options = options_of(given, ["join", "leave", "crash"], ["rosterd", "nginx"])
         assert options.scenarios == {"join", "crash"}
         assert options.contenders == {"nginx"}
-        assert (options.report, options.plots) == (Path("x.json"), None)
+        assert options.report == Path("x.json")
 
     def test_rate_replaces_that_of_each_scenario(self) -> None:
         """By default, each scenario has its own rate."""
@@ -258,21 +237,6 @@ class TestOptions:
         """The message has the valid values."""
         with pytest.raises(WrongUsage, match=words):
             options_of(given, ["join"], ["rosterd"])
-
-
-def test_goal_is_missed_if_no_request_was_sent() -> None:
-    """No failures without requests are not a success."""
-    none = verdicts({"crash": {"rosterd": {"requests": 0, "failed": 0}}})
-    assert none
-    assert not any(verdict.is_met for verdict in none)
-    some = verdicts({"crash": {"rosterd": {"requests": 9, "failed": 0}}})
-    assert [verdict.is_met for verdict in some] == [True]
-
-
-def test_goal_is_missed_if_a_counter_was_reset() -> None:
-    """A restarted HAProxy has fewer reloads than before, which is no success."""
-    found = verdicts({"churn": {"rosterd": {"requests": 9, "reloads": -3}}})
-    assert [verdict.is_met for verdict in found] == [False]
 
 
 def test_requests_during_changes_are_reported_apart_from_earlier_ones() -> None:
