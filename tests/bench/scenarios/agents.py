@@ -1,6 +1,6 @@
 """agents: the same changes beside real agents and beside the fake agent of the tests.
 
-`scale` and `services` use the fake agent, because thousands of real agents do not fit on one machine. This scenario uses
+`scale` and `services` use the fake agent, since thousands of real agents do not fit on one machine. This scenario uses
 both with the same number of members, to show that the figures with the fake one are valid. The balancer's agent is a
 web node and changes its own weight. Its member table has the change at once, so the figures include no gossip. A real
 agent answers the request only after it has informed the others, so another thread waits for the answer.
