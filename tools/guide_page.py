@@ -1,12 +1,10 @@
-"""Makes the guide that the daemon serves as `/help.html`: the policies and situations of `docs/troubleshooting.md`.
+"""Makes `/help.html` from `docs/troubleshooting.md`.
 
-During an outage the documentation may be out of reach, but the balancer's own page is not. Links to other
-pages of the documentation become plain text, and the names of tests are left out.
+During an outage the manual may be out of reach, but the balancer is not. Links to other pages become plain text.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -15,11 +13,6 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from tools.markdown import anchor_of
-
-FIRST, AFTER_LAST = "situations", "alerts"
-"""The anchors of the first chapter of the guide, and of the chapter after the last one."""
-
-NAMED_TESTS: Final = re.compile(r"\s\(`test_[^)]*\)")
 
 MARKDOWN: Final = MarkdownIt("commonmark").enable("table")
 
@@ -31,12 +24,12 @@ FRAME: Final = """\
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
-<title>What to do - rosterd</title>
+<title>Troubleshooting - rosterd</title>
 <link rel="icon" href="page.svg">
 <link rel="stylesheet" href="page.css">
 </head>
 <body class="guide">
-<header><h1>What to do</h1> <p><a href="./">The balancer</a></p></header>
+<header><h1>Troubleshooting</h1> <p><a href="./">The balancer</a></p></header>
 <main>
 {body}</main>
 </body>
@@ -46,8 +39,7 @@ FRAME: Final = """\
 
 def guide_page(guide: Path) -> str:
     """Return the HTML of the page."""
-    text = NAMED_TESTS.sub("", guide.read_text(encoding="utf-8"))
-    tokens = list(_chapters(MARKDOWN.parse(text)))
+    tokens = list(_chapters(MARKDOWN.parse(guide.read_text(encoding="utf-8"))))
     anchors = {str(token.attrs["id"]) for token in tokens if token.type == "heading_open"}
     for token in tokens:
         if token.children:
@@ -56,16 +48,12 @@ def guide_page(guide: Path) -> str:
 
 
 def _chapters(tokens: Sequence[Token]) -> Iterator[Token]:
-    """Yield the tokens of the guide's chapters. Each heading gets its anchor."""
-    is_taken = False
-    for at, token in enumerate(tokens):
+    """Yield the tokens after the title, which the frame has. Each heading gets its anchor."""
+    first = next(at for at, token in enumerate(tokens) if token.type == "heading_close") + 1
+    for at, token in enumerate(tokens[first:], first):
         if token.type == "heading_open":
-            anchor = anchor_of(tokens[at + 1])
-            if anchor in {FIRST, AFTER_LAST}:
-                is_taken = anchor == FIRST
-            token.attrs["id"] = anchor
-        if is_taken:
-            yield token
+            token.attrs["id"] = anchor_of(tokens[at + 1])
+        yield token
 
 
 def _without_foreign_links(tokens: Sequence[Token], anchors: set[str]) -> Iterator[Token]:
