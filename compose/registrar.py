@@ -6,7 +6,7 @@ the loop; each pass compares the running containers with the agents, and the age
 An application's network disappears with its container, so its agent cannot announce the end. The registrar does that
 through an agent of its own, which runs like the others, without the Docker socket.
 
-docs/compose.md has the labels and variables, and docs/decisions the reasons for this design.
+docs/compose.md has the labels and variables, and docs/design.md the reasons.
 """
 
 from __future__ import annotations

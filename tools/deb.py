@@ -124,6 +124,9 @@ def lay_out(stage: Path) -> None:
     # Under its own name, CHANGELOG.md, debhelper would install it as Debian's changelog.
     (stage / "notes").mkdir()
     shutil.copyfile(TREE / "CHANGELOG.md", stage / "notes" / "NEWS.md")
+    shutil.copytree(TREE / "docs" / "monitoring", stage / "notes" / "docs" / "monitoring")
+    for page in TREE.glob("docs/*.md"):
+        shutil.copyfile(page, stage / "notes" / "docs" / page.name)
     site = stage / "site"
     # Each file is written anew: the time of an old one would get into the package.
     merge([python_packages(supported_pythons((TREE / "setup.cfg").read_text(encoding="utf-8")))], site)

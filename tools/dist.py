@@ -22,7 +22,7 @@ from typing import Final
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DIST: Final = TREE / "dist"
-ROSTERD: Final = ("LICENSE", "README.md", "daemon", "docs/man", "haproxy", "pyproject.toml", "setup.cfg")
+ROSTERD: Final = ("LICENSE", "README.md", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
 """What the wheel of rosterd is made from."""
 
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"

@@ -1,6 +1,6 @@
 """Writes and reads HTTP/1.1 for the load: the bytes of a GET, and one complete answer from a stream.
 
-A client library would hide failures from the load: it sends again on a connection that has broken (decision 27).
+A client library would hide failures from the load: it sends again on a connection that has broken.
 """
 
 from __future__ import annotations

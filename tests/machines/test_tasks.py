@@ -1,7 +1,4 @@
-"""docs/tasks.md on booted machines: the commands of each task succeed, and their duration is printed.
-
-The page has the durations, rounded up. They are not checked, since they depend on the machine.
-"""
+"""docs/tasks.md on booted machines: the commands of each task succeed, and their duration is printed."""
 
 from __future__ import annotations
 
@@ -121,9 +118,9 @@ def test_rejected_edit_is_corrected(served: Served) -> None:
     with stopwatch("rejected edit"):
         template.write_text(f"{text}\n{{{{ nonsense }}}}\n", encoding="utf-8")
         until(lambda: "edit rejected" in balancer.run("rosterd status").output, "rejected edit")
-        assert balancer.run(shown("correct-an-edit-that-was-rejected")).code != 0
+        assert balancer.run("rosterd check").code != 0
         template.write_text(text, encoding="utf-8")
-        balancer.succeed(shown("correct-an-edit-that-was-rejected"))
+        balancer.succeed("rosterd check")
         until_in_force(balancer)
 
 

@@ -29,6 +29,7 @@ DAEMON: Final = TREE / "daemon"
 SHARE: Final = f"rosterd-{__version__}.data/data/share"
 SHARED: Final = {
     "man/man1/rosterd.1": "docs/man/rosterd.1",
+    **{f"doc/rosterd/docs/{one.name}": f"docs/{one.name}" for one in TREE.glob("docs/*.md")},
     "rosterd/errors/503.http": "haproxy/errors/503.http",
     "rosterd/haproxy.cfg.j2": "haproxy/haproxy.cfg.j2",
     "rosterd/deploy-certificate": "haproxy/standalone/deploy-certificate",

@@ -6,7 +6,7 @@
 | `SOAK_SEED` | the seed of the schedule, also as `FAULT_SEED`; by default a new one for each run |
 | `FAULTS` | names separated by commas, such as `daemon-killed,disk-full`; default all |
 | `SOAK_REPORT` | a file for the figures as JSON |
-| `SOAK_PLOTS` | the directory for the plot; empty for none. Default `docs/soak`, or none with `FAULTS` |
+| `SOAK_PLOTS` | the directory for the plot; empty for none. Default `.run/soak`, or none with `FAULTS` |
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-PLOTS = Path(__file__).resolve().parents[2] / "docs" / "soak"
+PLOTS = Path(__file__).resolve().parents[2] / ".run" / "soak"
 PICTURE = "soak.png"
 LONGEST_MIN = 24 * 60.0
 _USUAL_MIN = "10"

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 TREE: Final = Path(__file__).resolve().parents[2]
-SOURCES: Final = ("LICENSE", "README.md", "compose", "daemon", "docs/man", "haproxy", "pyproject.toml", "setup.cfg")
+SOURCES: Final = ("LICENSE", "README.md", "compose", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
 BUILD_S: Final = 120.0
 

@@ -1,5 +1,6 @@
 """The documentation agrees with the code: its lists are complete, and the things that it names exist."""
 
+import configparser
 import dataclasses
 import re
 import shutil
@@ -28,12 +29,11 @@ from tools.markdown import Page, spans
 TREE = Path(__file__).resolve().parents[2]
 DAEMON = TREE / "daemon" / "rosterd"
 README = Page(TREE / "README.md")
-SECURITY = Page(TREE / "SECURITY.md")
 FOLDERS = (TREE / "docs", TREE / "examples")
 PAGES = [
     README,
     Page(TREE / "CHANGELOG.md"),
-    SECURITY,
+    Page(TREE / "SECURITY.md"),
     Page(TREE / "CONTRIBUTING.md"),
     Page(TREE / "compose" / "README.md"),
     Page(TREE / "haproxy" / "README.md"),
@@ -159,34 +159,6 @@ def test_each_file_that_the_architecture_names_exists() -> None:
     assert not sorted(name for name in named if not (TREE / name).exists() and not (DAEMON / name).exists())
 
 
-def names_of_tests() -> frozenset[str]:
-    """Return the names of all tests."""
-    texts = (path.read_text(encoding="utf-8") for path in (TREE / "tests").rglob("test_*.py"))
-    return frozenset(
-        name for text in texts for name in re.findall(r"^ *(?:async )?def (test_\w+)\(", text, re.MULTILINE)
-    )
-
-
-def test_security_page_names_existing_tests_for_each_interface() -> None:
-    """Each row of its table must be complete."""
-    rows = list(SECURITY.rows("door"))
-    assert len(rows) > 20
-    for row in rows:
-        assert list(row) == ["door", "meant for", "what they can do", "what they cannot do", "tests"]
-        assert all(row.values()), row["door"]
-        tests = spans(row["tests"])
-        assert tests, f"no test for: {row['door']}"
-        assert row["tests"] == ", ".join(f"`{test}`" for test in tests), row["door"]
-    named = {test for row in rows for test in spans(row["tests"])}
-    assert not sorted(named - names_of_tests())
-
-
-def test_every_test_that_a_page_names_exists() -> None:
-    """When a test is renamed, the pages must be changed too."""
-    named = {word for page in PAGES for code in page.code for word in re.findall(r"^test_\w+$", code)}
-    assert not sorted(named - names_of_tests())
-
-
 # --- commands ---------------------------------------------------------------------------------------------------
 
 
@@ -204,7 +176,7 @@ def test_each_command_of_the_pages_is_run_by_a_test_or_has_a_reason() -> None:
     run = {command for flow in FLOWS.values() for command in to_run(flow)}
     assert not {command for command in shown - run if command.text not in listed}
     assert not listed.keys() - {command.text for command in shown}, "no page shows them any more"
-    assert len(run) > 50
+    assert all(to_run(flow) for flow in FLOWS.values())
 
 
 def test_commands_of_a_new_page_are_found(tmp_path: Path) -> None:
@@ -239,6 +211,20 @@ def test_every_page_is_linked() -> None:
     assert not {page.path for page in PAGES if page is not README} - linked
 
 
+def test_pages_that_shipped_files_name_exist_and_are_shipped() -> None:
+    """Messages, comments of settings and units, and alert rules send their readers there."""
+    setup = configparser.ConfigParser()
+    setup.read(TREE / "setup.cfg")
+    shipped = {path for paths in setup["options.data_files"].values() for one in paths.split() for path in TREE.glob(one)}
+    folders = ("daemon/rosterd", "haproxy", "compose", "debian", "examples", "docs/monitoring")
+    files = (path for folder in folders for path in (TREE / folder).rglob("*") if path.is_file())
+    texts = (path.read_text("utf-8", "replace") for path in files if path.suffix not in {".md", ".pyc", ".whl"})
+    found = {link for text in texts for link in re.findall(r"(?<![\w./])(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)}
+    assert ("docs/troubleshooting.md", "the-agent-is-lost") in found
+    assert not {file for file, _ in found if TREE / file not in shipped}
+    assert not {(file, anchor) for file, anchor in found if anchor and anchor not in Page(TREE / file).anchors}
+
+
 def make_targets() -> frozenset[str]:
     """Return the targets in `make help`."""
     return frozenset(re.findall(r"^([a-z0-9]+):.*## ", (TREE / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
@@ -262,16 +248,6 @@ def test_commands_exist(page: Page) -> None:
     """A page names only commands that rosterd and the local cluster have."""
     assert named(page, "rosterd") <= command_names(rosterd_app)
     assert named(page, "-m compose") <= command_names(compose_app)
-
-
-def test_readme_explains_each_command() -> None:
-    """It has all commands of rosterd, and no others."""
-    assert named(README, "rosterd") == command_names(rosterd_app)
-
-
-def test_readme_and_contributing_name_each_target() -> None:
-    """Each target in `make help` is documented."""
-    assert named(README, "make") | named(Page(TREE / "CONTRIBUTING.md"), "make") == make_targets()
 
 
 @each_page

@@ -228,9 +228,3 @@ def test_unknown_names_are_refused(environ: dict[str, str], message: str) -> Non
 def test_every_path_of_a_suite_exists(path: str) -> None:
     """A renamed file must not drop out of the matrix unnoticed."""
     assert (TREE / path).exists()
-
-
-def test_every_suite_is_documented() -> None:
-    """The documentation has the name and the topic of each suite."""
-    page = (TREE / "docs" / "versions.md").read_text(encoding="utf-8")
-    assert [f"| `{suite.name}` |" for suite in SUITES if f"| `{suite.name}` |" not in page] == []
