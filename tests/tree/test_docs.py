@@ -215,7 +215,9 @@ def test_pages_that_shipped_files_name_exist_and_are_shipped() -> None:
     """Messages, comments of settings and units, and alert rules send their readers there."""
     setup = configparser.ConfigParser()
     setup.read(TREE / "setup.cfg")
-    shipped = {path for paths in setup["options.data_files"].values() for one in paths.split() for path in TREE.glob(one)}
+    shipped = {
+        path for paths in setup["options.data_files"].values() for one in paths.split() for path in TREE.glob(one)
+    }
     folders = ("daemon/rosterd", "haproxy", "compose", "debian", "examples", "docs/monitoring")
     files = (path for folder in folders for path in (TREE / folder).rglob("*") if path.is_file())
     texts = (path.read_text("utf-8", "replace") for path in files if path.suffix not in {".md", ".pyc", ".whl"})

@@ -16,7 +16,7 @@ from rich.console import Console
 
 from tests.matrix.options import WrongUsage, options_of
 from tests.matrix.run import SUITE_S, Programs, count_of_demo, count_of_junit, run_and_repeat
-from tests.matrix.suites import NEW_SERF, SUITES, Row, Suite
+from tests.matrix.suites import NEW_SERF, Row, Suite
 from tests.matrix.table import Count, Result, as_json, problems_of, table_of
 
 TREE = Path(__file__).parents[3]

@@ -94,3 +94,26 @@ def test_every_version_is_documented() -> None:
     for name, version, where in rows:
         source = (HAPROXY if name == "HAProxy" else SERF).sources[version]
         assert (source.package if isinstance(source, LockedWheel) else source.name) in where
+
+
+@pytest.mark.parametrize("version", sorted(path.name for path in Path(fixtures).parent.iterdir() if path.is_dir()))
+def test_recorded_answers_are_of_tested_versions(version: str) -> None:
+    """The answers of the fake HAProxy can then be compared with those of the real one."""
+    assert version in HAPROXY.versions or version == "__pycache__"
+
+
+def test_unexpected_version_of_haproxy_is_an_error() -> None:
+    """The whole branch is compared: 3.4 is not 3.40."""
+    require_haproxy("Name: HAProxy\nVersion: 3.4.7-1\n", "3.4")
+    require_haproxy("Name: HAProxy\nVersion: 2.6.12-1+deb12u4\n", "")
+    for running in ("2.6.12-1+deb12u4", "3.40.1", ""):
+        with pytest.raises(UnexpectedVersion, match=r"EXPECT_HAPROXY=3\.4"):
+            require_haproxy(f"Name: HAProxy\nVersion: {running}\n", "3.4")
+
+
+def test_unexpected_serf_program_is_an_error(tmp_path: Path) -> None:
+    """The executable file of the process is compared."""
+    require_serf(os.getpid(), sys.executable)
+    require_serf(os.getpid(), "")
+    with pytest.raises(UnexpectedVersion, match="EXPECT_SERF="):
+        require_serf(os.getpid(), str(tmp_path / "serf"))
