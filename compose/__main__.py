@@ -8,9 +8,9 @@ import os
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-import typer
+import click
 from rich.console import Console
 from rich.table import Table
 
@@ -39,26 +39,33 @@ DEMO = "demo"
 """The cluster of the demo, whose containers are those of PROJECT."""
 EXIT_CANNOT = 2
 
-app = typer.Typer(
-    help="A cluster of local processes: one balancer, any number of web nodes, each on an address of its own.",
-    no_args_is_help=True,
-    add_completion=False,
-    pretty_exceptions_enable=False,
-    rich_markup_mode=None,  # rich's box has a type behind each flag, such as <bool>, and cuts off long usage errors
-)
+_cluster = click.option("--cluster", default=DEMO, show_default=True, help="Which cluster; its files are in .run/NAME")
 
-ClusterName = Annotated[str, typer.Option("--cluster", help="Which cluster; its files are in .run/NAME")]
-NodeName = Annotated[str, typer.Argument(help="A node, such as web1 or balancer")]
+
+class _App(click.Group):
+    def invoke(self, ctx: click.Context) -> None:
+        try:
+            super().invoke(ctx)
+        except KeyboardInterrupt:  # click would exit with 1
+            ctx.exit(130)
+
+
+@click.group(cls=_App)
+def app() -> None:
+    """A cluster of local processes: one balancer, any number of web nodes, each on an address of its own."""
 
 
 @app.command()
-def demo(cluster: ClusterName = DEMO) -> None:
+@_cluster
+def demo(cluster: str) -> None:
     """Run the demo (DEMO=local, DEMO_STAY=1, DEMO_REPORT=FILE)."""
     sys.exit(runner.main(os.environ, RUN / cluster))
 
 
 @app.command()
-def up(web: Annotated[int, typer.Option(help="How many web nodes")] = 2, cluster: ClusterName = DEMO) -> None:
+@click.option("--web", default=2, show_default=True, help="How many web nodes")
+@_cluster
+def up(web: int, cluster: str) -> None:
     """Start a new cluster, a balancer and web nodes, and wait until all serve."""
     made = LocalCluster.create(RUN / cluster)
     made.require_programs()
@@ -68,57 +75,62 @@ def up(web: Annotated[int, typer.Option(help="How many web nodes")] = 2, cluster
     took = asyncio.run(wait_settled(made))
     at, ports = f"http://{nodes[0].address}", made.ports
     doors = f"traffic {at}:{ports.http}  page {at}:{ports.admin}  HAProxy {at}:{ports.stats}"
-    typer.echo(f"all serve after {took:.1f} s; {doors}")
+    click.echo(f"all serve after {took:.1f} s; {doors}")
 
 
 @app.command()
-def add(
-    name: Annotated[str | None, typer.Argument(help="Its name [default: the next of web1, web2 …]")] = None,
-    cluster: ClusterName = DEMO,
-) -> None:
-    """Start one more web node."""
+@click.argument("name", required=False)
+@_cluster
+def add(name: str | None, cluster: str) -> None:
+    """Start one more web node; its default NAME is the next of web1, web2 and so on."""
     node = _open(cluster).add_web(name)
-    typer.echo(f"{node.name} starts on {node.address}")
+    click.echo(f"{node.name} starts on {node.address}")
 
 
 @app.command()
-def start(name: NodeName, cluster: ClusterName = DEMO) -> None:
+@click.argument("name")
+@_cluster
+def start(name: str, cluster: str) -> None:
     """Start a node again that was stopped or killed."""
     opened = _open(cluster)
     opened.start(opened.node(name))
 
 
 @app.command()
-def stop(name: NodeName, cluster: ClusterName = DEMO) -> None:
+@click.argument("name")
+@_cluster
+def stop(name: str, cluster: str) -> None:
     """Stop a node in order: Serf leaves, running requests finish."""
     opened = _open(cluster)
     took = asyncio.run(opened.stop(opened.node(name)))
-    typer.echo(f"{name} has stopped after {took:.1f} s")
+    click.echo(f"{name} has stopped after {took:.1f} s")
 
 
 @app.command()
-def kill(name: NodeName, cluster: ClusterName = DEMO) -> None:
+@click.argument("name")
+@_cluster
+def kill(name: str, cluster: str) -> None:
     """Crash a node: SIGKILL to all its processes."""
     opened = _open(cluster)
     opened.kill(opened.node(name))
 
 
 @app.command()
-def tag(
-    name: NodeName,
-    tags: Annotated[list[str], typer.Argument(help="KEY=VALUE, such as weight=10 or state=drain; KEY= deletes")],
-    cluster: ClusterName = DEMO,
-) -> None:
-    """Set tags of a node's running agent."""
+@click.argument("name")
+@click.argument("tags", nargs=-1, required=True)
+@_cluster
+def tag(name: str, tags: Sequence[str], cluster: str) -> None:
+    """Set tags of a node's running agent: KEY=VALUE, such as weight=10 or state=drain; KEY= deletes."""
     pairs = [text.partition("=") for text in tags]
     if not all(equals and key for key, equals, _ in pairs):
-        raise typer.BadParameter("each tag is KEY=VALUE")
+        raise click.BadParameter("each tag is KEY=VALUE")
     opened = _open(cluster)
     asyncio.run(opened.set_tags(opened.node(name), {key: value for key, _, value in pairs}))
 
 
 @app.command()
-def nodes(cluster: ClusterName = DEMO) -> None:
+@_cluster
+def nodes(cluster: str) -> None:
     """List the nodes."""
     opened = _open(cluster)
     table = Table(box=None)
@@ -130,22 +142,25 @@ def nodes(cluster: ClusterName = DEMO) -> None:
 
 
 @app.command()
-def wait(cluster: ClusterName = DEMO) -> None:
+@_cluster
+def wait(cluster: str) -> None:
     """Wait until HAProxy runs what is wanted, with all nodes that run."""
     asyncio.run(wait_settled(_open(cluster)))
 
 
 @app.command(hidden=True)
-def ready(cluster: ClusterName = DEMO) -> None:
+@_cluster
+def ready(cluster: str) -> None:
     """The deprecated name of `wait`."""
-    typer.echo("warning: `ready` is deprecated: run `python -m compose wait`", err=True)
-    wait(cluster)
+    click.echo("warning: `ready` is deprecated: run `python -m compose wait`", err=True)
+    asyncio.run(wait_settled(_open(cluster)))
 
 
 @app.command()
-def url(cluster: ClusterName = DEMO) -> None:
+@_cluster
+def url(cluster: str) -> None:
     """Print where traffic comes in."""
-    typer.echo(_url(_open(cluster)))
+    click.echo(_url(_open(cluster)))
 
 
 def _url(opened: LocalCluster) -> str:
@@ -153,21 +168,19 @@ def _url(opened: LocalCluster) -> str:
 
 
 @app.command(context_settings={"ignore_unknown_options": True})
-def ctl(
-    name: NodeName,
-    arguments: Annotated[list[str], typer.Argument(help="such as status, or restart rosterd")],
-    cluster: ClusterName = DEMO,
-) -> None:
-    """Run supervisorctl for a node's supervisord."""
+@click.argument("name")
+@click.argument("arguments", nargs=-1, required=True)
+@_cluster
+def ctl(name: str, arguments: Sequence[str], cluster: str) -> None:
+    """Run supervisorctl for a node's supervisord, with ARGUMENTS such as status, or restart rosterd."""
     opened = _open(cluster)
     become(supervisorctl_command(*arguments), opened.node_environment(opened.node(name)))
 
 
 @app.command(context_settings={"ignore_unknown_options": True})
-def rosterd(
-    arguments: Annotated[list[str], typer.Argument(help="such as status, top, events --follow, members --json")],
-    cluster: ClusterName = DEMO,
-) -> None:
+@click.argument("arguments", nargs=-1, required=True)
+@_cluster
+def rosterd(arguments: Sequence[str], cluster: str) -> None:
     """Run a rosterd command with the balancer's settings; variables such as ROSTERD_POLICY__HOLD_S replace them."""
     opened = _open(cluster)
     become(rosterd_command(*arguments), opened.node_environment(_balancer(opened)) | settings_to_try(os.environ))
@@ -183,26 +196,26 @@ def _balancer(opened: LocalCluster) -> Node:
 @app.command()
 def images() -> None:
     """Make the container images (a registry and a package index are used where they answer)."""
-    make_images(Engine.find("rosterd"), typer.echo)
+    make_images(Engine.find("rosterd"), click.echo)
 
 
 @app.command()
+@click.option("--cluster", envvar="CLUSTER", show_envvar=True, default="", help="The local processes of .run/NAME")
+@click.option("--project", envvar="PROJECT", show_envvar=True, default="", help="Containers of this compose project")
+@click.option("--node", envvar="NODE", show_envvar=True, default="", help="Only these nodes, such as 'web*'")
+@click.option("--program", envvar="PROGRAM", show_envvar=True, default="", help="Only these: rosterd, serf, access …")
+@click.option("--event", envvar="EVENT", show_envvar=True, default="", help="Only these events, such as 'member.*'")
+@click.option("--lines", envvar="LINES_BACK", show_envvar=True, default=200, help="How many past lines to begin with")
+@click.option("--follow/--no-follow", default=True, help="Keep printing new lines")
 def logs(  # noqa: PLR0913  an option each
-    cluster: Annotated[str, typer.Option(envvar="CLUSTER", help="The local processes of .run/NAME")] = "",
-    project: Annotated[str, typer.Option(envvar="PROJECT", help="The containers of this compose project")] = "",
-    node: Annotated[str, typer.Option(envvar="NODE", help="Only these nodes, such as 'web*'")] = "",
-    program: Annotated[str, typer.Option(envvar="PROGRAM", help="Only these: rosterd, serf, access …")] = "",
-    event: Annotated[str, typer.Option(envvar="EVENT", help="Only these events, such as 'member.*'")] = "",
-    lines: Annotated[int, typer.Option(envvar="LINES_BACK", help="How many past lines to begin with")] = 200,
-    *,
-    follow: Annotated[bool, typer.Option(help="Go on as lines come")] = True,
+    *, cluster: str, project: str, node: str, program: str, event: str, lines: int, follow: bool
 ) -> None:
     """Follow the logs of all nodes together; requests that went well only with --program access.
 
     Unless a cluster or a project is named: the demo's containers, else local processes that run, else other containers.
     """
     if cluster and project:
-        raise typer.BadParameter("either --cluster (local processes) or --project (containers)")
+        raise click.BadParameter("either --cluster (local processes) or --project (containers)")
     chosen = LineFilter(node, program, event)
     if follow:
         # Ctrl-C ends the process itself. A KeyboardInterrupt is lost where Python raises it in a callback of the
@@ -264,11 +277,9 @@ def _print_lines(lines: Sequence[Line]) -> None:
 
 
 @app.command()
-def down(
-    cluster: ClusterName = DEMO,
-    *,
-    every: Annotated[bool, typer.Option("--all", help="Stop all clusters in .run, also when there is none")] = False,
-) -> None:
+@_cluster
+@click.option("--all", "every", is_flag=True, help="Stop all clusters in .run, also when there is none")
+def down(cluster: str, *, every: bool) -> None:
     """Stop all nodes in order, and remove the demo's containers; the logs of local processes stay in .run."""
     removed = (every or cluster == DEMO) and asyncio.run(take_down(PROJECT, _print_note))
     names = sorted(path.parent.name for path in RUN.glob("*/cluster.json")) if every else [cluster]
@@ -300,8 +311,6 @@ def main() -> None:
     except (ClusterError, NoNetworkError) as error:
         sys.stderr.write(f"compose: {error}\n")
         sys.exit(EXIT_CANNOT)
-    except KeyboardInterrupt:
-        sys.exit(130)
     except BrokenPipeError:  # the reader has closed the pipe
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     except OSError as error:

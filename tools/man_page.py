@@ -6,12 +6,13 @@ Names, options and their help come from the command line, files and their meanin
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from typer.main import get_command
+import click
 
 from rosterd import __version__
 from rosterd.cli import app
@@ -23,15 +24,15 @@ NAME: Final = "rosterd"
 EXIT_CODES: Final = Page(Path(__file__).resolve().parents[1] / "docs" / "exit-codes.md")
 
 ABOUT: Final = """\
-`rosterd run` is a daemon beside HAProxy. It reads the member table of the local Serf agent and makes HAProxy serve
-exactly the members that should be served: over HAProxy's runtime API, and by a checked and proven reload where only a
-new worker will do. The other commands look into it, or try an edit of its settings and template before it is made.
+`rosterd run` is a daemon beside HAProxy. It reads the member list of the local Serf agent and keeps HAProxy's servers
+in step with it: over HAProxy's runtime API where possible, otherwise by a validated reload. The other commands inspect
+the daemon, drain nodes for a deploy, or try new settings and templates before they are applied.
 Results go to standard output, errors with their remedy to standard error."""
 
 SIGNALS: Final = (
-    ("SIGTERM, SIGINT", "End the daemon; HAProxy goes on as it is."),
+    ("SIGTERM, SIGINT", "Stop the daemon; HAProxy keeps serving."),
     ("SIGHUP", "Read settings and template again, also those that were rejected before."),
-    ("SIGUSR1", "Override the isolation guard until it ends by itself, as `rosterd guard override` does."),
+    ("SIGUSR1", "Override the isolation guard until it disengages, as `rosterd guard override` does."),
 )
 
 FILES: Final = ("template_file", "config_file", "state_dir", "master_socket", "runtime_socket")
@@ -46,8 +47,8 @@ def man_page() -> str:
         *_section("NAME", f"{NAME} \\- keep HAProxy in step with a Serf cluster"),
         *_section("SYNOPSIS", f".B {NAME}", ".RI [ OPTIONS ]", ".I COMMAND", ".RI [ ARGS ]..."),
         *_section("DESCRIPTION", *_text(ABOUT)),
-        *_section("OPTIONS", *_options(_ROOT)),
-        *_section("COMMANDS", *_commands(_ROOT, NAME)),
+        *_section("OPTIONS", *_options(app)),
+        *_section("COMMANDS", *_commands(app, NAME)),
         *_section("EXIT STATUS", *_terms((row["code"], row["when"]) for row in EXIT_CODES.rows("code"))),
         *_section("SIGNALS", *_terms(SIGNALS)),
         *_section("ENVIRONMENT", *_terms(_variables())),
@@ -59,23 +60,22 @@ def man_page() -> str:
 
 # --- from the command line --------------------------------------------------------------------------------------
 
-_ROOT: Final = get_command(app)
 
-
-def _commands(group: Any, path: str) -> Iterator[str]:  # noqa: ANN401  typer's own class, which it does not name
+def _commands(group: click.Group, path: str) -> Iterator[str]:
     for name, command in group.commands.items():
-        if hasattr(command, "commands"):
+        if isinstance(command, click.Group):
             yield from _commands(command, f"{path} {name}")
             continue
         if command.hidden:
             continue
-        yield f".SS {_roff(f'{path} {name}')}"
-        yield from _text(command.help)
+        arguments = command.collect_usage_pieces(click.Context(command))[1:]
+        yield f".SS {_roff(' '.join((path, name, *arguments)))}"
+        yield from _text(inspect.cleandoc(command.help or ""))
         yield from _options(command)
 
 
-def _options(command: Any) -> Iterator[str]:  # noqa: ANN401  as above
-    context = command.make_context(NAME, [], resilient_parsing=True)
+def _options(command: click.Command) -> Iterator[str]:
+    context = click.Context(command)
     records = (parameter.get_help_record(context) for parameter in command.params)
     yield from _terms(record for record in records if record is not None)
 
@@ -85,7 +85,10 @@ def _options(command: Any) -> Iterator[str]:  # noqa: ANN401  as above
 
 def _variables() -> Iterator[tuple[str, str]]:
     yield SETTINGS_VARIABLE, "The settings file, for every command that takes `--settings`."
-    yield f"{ENV_PREFIX}SECTION__KEY", "One setting, before the file: `ROSTERD_LOG__LEVEL=debug`. Lists are JSON."
+    yield (
+        f"{ENV_PREFIX}SECTION__KEY",
+        "Overrides one setting: `ROSTERD_LOG__LEVEL=debug`. Lists are JSON.",
+    )
     yield "NOTIFY_SOCKET, WATCHDOG_USEC", "Set by systemd: where the daemon reports its state."
 
 

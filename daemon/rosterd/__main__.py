@@ -18,9 +18,10 @@ def main() -> None:
         gc.disable()  # until the daemon has loaded its modules
     else:
         gc.set_threshold(MIN_OBJECTS)
-    from rosterd.cli import app  # noqa: PLC0415  the import takes time, in which signals may arrive
+    from rosterd.cli import app, completion  # noqa: PLC0415  the import takes time, in which signals may arrive
 
-    sys.exit(app())
+    code = completion.serve_old_script(app)
+    sys.exit(app() if code is None else code)
 
 
 def _command(words: Sequence[str]) -> str:

@@ -16,6 +16,7 @@ import re
 import sys
 from pathlib import Path
 
+from typer import Typer
 from typer.main import get_command
 
 
@@ -55,7 +56,8 @@ def commands(_tree):
         for name, each in getattr(command, "commands", {}).items():
             yield from below(f"{path} {name}", each)
 
-    return below("rosterd", get_command(importlib.import_module("rosterd.cli").app))
+    app = importlib.import_module("rosterd.cli").app
+    return below("rosterd", get_command(app) if isinstance(app, Typer) else app)  # the first two releases used typer
 
 
 def node_commands(tree):

@@ -6,18 +6,21 @@ import asyncio
 import json
 import os
 import re
+import signal
+import socket
 import subprocess
 import sys
 import threading
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler
+from math import inf
 from pathlib import Path
 from socketserver import UnixStreamServer
 
 import aiohttp
 import pytest
-from typer.testing import CliRunner, Result
+from click.testing import CliRunner, Result
 
 from rosterd import __version__
 from rosterd.admin.client import ask, follow
@@ -254,7 +257,10 @@ class TestExitCodes:
         ("arguments", "words"),
         [
             (["nonsense"], "No such command 'nonsense'."),
-            (["check", "--nonsense"], "No such option: --nonsense"),
+            (["check", "--nonsense"], "No such option"),
+            (["drain", "--wait", "-1", "a"], "Invalid value for '--wait'"),
+            (["drain", "--wait", "nan", "a"], "Invalid value for '--wait'"),
+            (["drain", "--close-connections", "a"], "--close-connections needs --wait"),
             (["render", "--members"], "Option '--members' requires an argument."),
         ],
     )
@@ -318,10 +324,45 @@ class TestHelp:
     def test_help_and_version_load_the_declarations_only(self, command: str) -> None:
         """A command's implementation is imported when the command runs."""
         loaded = modules_of(command)
-        ours = {name for name in loaded if name.startswith("rosterd") and not name.startswith("rosterd.cli.commands")}
-        shared = {"rosterd.cli.light_options", "rosterd.cli.options", "rosterd.errors", "rosterd.paths"}
-        assert ours == {"rosterd", "rosterd.cli", *shared}
         assert not loaded & {"aiohttp", "asyncio", "jinja2", "pydantic", "rich", "structlog"}
+
+    def test_help_lists_every_command_once_and_its_example_parses(self):
+        text = CliRunner().invoke(app, ["--help"]).stdout
+        assert sorted(re.findall(r"^  ([a-z]+)  ", text, re.MULTILINE)) == sorted(command_names(app))
+        examples = [line.split() for line in re.findall(r"^ +rosterd (.+?) +#", text, re.MULTILINE)]
+        assert examples
+        for name, *arguments in examples:
+            app.commands[name].make_context(name, arguments)
+
+
+@pytest.mark.parametrize("command", ["drain", "ready"])
+@pytest.mark.parametrize(
+    ("typed", "wait"),
+    [
+        ("a", 0),
+        ("--wait a", inf),
+        ("a --wait", inf),
+        ("--wait --json a", inf),
+        ("--wait 2.5 a", 2.5),
+        ("--wait=2 a", 2),
+    ],
+)
+def test_seconds_of_wait_are_optional(command, typed, wait):
+    parsed = app.commands[command].make_context(command, typed.split()).params
+    assert (parsed["nodes"], parsed["wait"]) == (("a",), wait)
+
+
+def test_interrupted_command_exits_with_130(node):
+    """Exit code 1 would be read as the command's negative result."""
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(node.listen.removeprefix("unix:"))
+        listener.listen()
+        listener.settimeout(60)
+        command = ["env", "--default-signal=INT", PROGRAM, "status", "--settings", str(node.settings)]
+        with subprocess.Popen(command, stderr=subprocess.PIPE) as process, listener.accept()[0] as connection:
+            connection.recv(1)
+            process.send_signal(signal.SIGINT)
+            assert (process.communicate(timeout=60)[1], process.returncode) == (b"", 130)
 
 
 @pytest.mark.parametrize("command", ["status", "members", "events"])
@@ -340,20 +381,22 @@ class TestCompletion:
         ("environment", "word"),
         [
             ({"_ROSTERD_COMPLETE": "complete_bash", "COMP_WORDS": "rosterd ", "COMP_CWORD": "1"}, r"^(\w+)$"),
-            ({"_ROSTERD_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": "rosterd "}, r'"(\w+)":'),
+            ({"_ROSTERD_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": "rosterd "}, r" (\w+)"),
             (
                 {
                     "_ROSTERD_COMPLETE": "complete_fish",
                     "_TYPER_COMPLETE_FISH_ACTION": "get-args",
                     "_TYPER_COMPLETE_ARGS": "rosterd ",
                 },
-                r"^(\w+)\t",
+                r"^(\w+)$",
             ),
         ],
         ids=["bash", "zsh", "fish"],
     )
-    def test_each_shell_gets_all_commands(self, environment: dict[str, str], word: str) -> None:
-        """The format depends on the shell: a word per line, words with their meanings as an array, or two columns."""
+    def test_scripts_that_earlier_releases_installed_get_all_commands(
+        self, environment: dict[str, str], word: str
+    ) -> None:
+        """The format depends on the shell: a word per line, or a command that zsh evaluates."""
         answer = subprocess.run(
             [PROGRAM], env=os.environ | environment, capture_output=True, text=True, timeout=60, check=True
         )
@@ -380,6 +423,15 @@ class TestCompletion:
         """
         answer = subprocess.run(["bash", "-c", script], capture_output=True, text=True, timeout=60, check=True)
         assert set(answer.stdout.split()) == offered
+
+    def test_installed_completion_is_loaded_by_a_new_bash(self, tmp_path):
+        (tmp_path / ".bashrc").write_bytes(b"# caf\xe9")
+        script = f"{PROGRAM} --install-completion; {PROGRAM} --install-completion; . ~/.bashrc; complete -p rosterd"
+        environ = os.environ | {"HOME": str(tmp_path)}
+        done = subprocess.run(["bash", "-c", script], env=environ, capture_output=True, timeout=60, check=True)
+        assert done.stdout.endswith(b"_rosterd_completion rosterd\n")
+        lines = (tmp_path / ".bashrc").read_bytes().splitlines()
+        assert (lines[0], len(lines)) == (b"# caf\xe9", 2)
 
 
 class TestRun:

@@ -19,8 +19,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
+import click
 import psutil
-import typer
 
 from rosterd.cli import dry_run as file_check
 from rosterd.cli import shared_address, wheel_install
@@ -117,11 +117,11 @@ def init(
             setup.share_address(keepalived)
     if not wait_until_ready():
         raise SetupRefused("the daemon is not ready yet: `rosterd status` says why. All else is done")
-    typer.echo("this machine is a balancer; `rosterd status` shows what it serves")
+    click.echo("this machine is a balancer; `rosterd status` shows what it serves")
     token = subprocess.run([NODE_COMMAND, "token"], stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603
     if token.returncode == 0 and loaded.services:
-        typer.echo("\nOn each web node, with rosterd-node installed, as root (the line has a secret, for 24 hours):\n")
-        typer.echo(f"  {line_for_nodes(token.stdout.strip(), loaded.services[0])}")
+        click.echo("\nOn each web node, with rosterd-node installed, as root (the line has a secret, for 24 hours):\n")
+        click.echo(f"  {line_for_nodes(token.stdout.strip(), loaded.services[0])}")
     return 0
 
 
@@ -244,4 +244,4 @@ def _text(path: Path) -> str:
 
 
 def _print_file(path: Path, text: str) -> None:
-    typer.echo(f"{path}:\n" + "".join(f"    {line}\n" for line in text.splitlines()), nl=False)
+    click.echo(f"{path}:\n" + "".join(f"    {line}\n" for line in text.splitlines()), nl=False)

@@ -14,7 +14,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import typer
+import click
 
 from rosterd.admin.client import asked
 from rosterd.admin.http.listener import certificate_of
@@ -99,7 +99,7 @@ async def blueprint_of(loaded: Settings, settings_file: Path | None, renderer: R
     text = template_within(sources)
     with suppress(FilesHang):
         for name in read_within(partial(sources.old_names, text)):
-            typer.echo(f"rosterd: warning: {name}", err=True)
+            click.echo(f"rosterd: warning: {name}", err=True)
         read_within(partial(check_state_dir, loaded.proxy.state_dir))
     return await renderer.blueprint(loaded, text.template())
 
@@ -212,7 +212,7 @@ async def _render(settings_file: Path | None, members_file: str | None, renderer
     table, view, status = _members(blueprint, members_file, answers)
     blueprint = _beside_others(blueprint, table, status)
     desired = await renderer.desired(blueprint, _decided(blueprint, table, view, status))
-    typer.echo(desired.text, nl=False)
+    click.echo(desired.text, nl=False)
     return 0
 
 
@@ -290,7 +290,7 @@ def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> No
     for service in status.get("services", []):
         if service["name"] not in kept:
             servers = len(service["servers"])
-            typer.echo(f"rosterd: warning: service {service['name']} is taken away, servers: {servers}", err=True)
+            click.echo(f"rosterd: warning: service {service['name']} is taken away, servers: {servers}", err=True)
 
 
 def _situation(
@@ -470,7 +470,7 @@ def _warn_of_left_out(members: Iterable[tuple[str, str]]) -> None:
     for name, reason in members:
         by_reason.setdefault(reason, []).append(name)
     for reason, names in by_reason.items():
-        typer.echo(f"rosterd: warning: left out ({reason}): {', '.join(names)}", err=True)
+        click.echo(f"rosterd: warning: left out ({reason}): {', '.join(names)}", err=True)
 
 
 AGENT_WITHIN_S = 1.0
@@ -499,13 +499,13 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     if not loaded.policy.networks and asyncio.run(_gossip_is_open(loaded)):
         warnings.append(OPEN_GOSSIP)
     for variable in ignored_variables():
-        typer.echo(f"rosterd: warning: {variable} is ignored: a container platform set it, and it is no key", err=True)
+        click.echo(f"rosterd: warning: {variable} is ignored: a container platform set it, and it is no key", err=True)
     for warning in warnings:
-        typer.echo(f"rosterd: warning: {warning}", err=True)
+        click.echo(f"rosterd: warning: {warning}", err=True)
     names = frozenset(service.name for service in loaded.services)
     if why := asyncio.run(renderer.separated(blueprint, blueprint.variables(samples[1]), Loops(names))).obstacle:
-        typer.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
-    typer.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
+        click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
+    click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0
 
 

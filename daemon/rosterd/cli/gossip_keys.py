@@ -11,7 +11,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
 
-import typer
+import click
 
 from rosterd.paths import KEYRING
 from rosterd.serf.keys import Keyring, KeyRotation, KeyTable, digest_of, key_rotation, pending_key
@@ -40,17 +40,17 @@ def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: fl
     table = asyncio.run(_table_before_rotation(settings_file, within_s, without))
     next_key = pending_key(saved, table.keys)
     new = f"the key {digest_of(next_key)} of a rotation that was interrupted" if next_key else "a new key"
-    typer.echo(f"{table.members} members would get {new}, and remove the present one, {digest_of(in_use)}")
-    typer.echo(f"{ring} would have the new key")
+    click.echo(f"{table.members} members would get {new}, and remove the present one, {digest_of(in_use)}")
+    click.echo(f"{ring} would have the new key")
     _print_away(table, "would keep")
     return 0
 
 
 async def _rotate(settings_file: Path | None, keyring: Keyring, within_s: float, without: Collection[str]) -> int:
     async with _members(settings_file, within_s, without) as members:
-        await members.rotate(keyring, typer.echo)
+        await members.rotate(keyring, click.echo)
         _print_away(await members.table(), "has")
-    typer.echo("earlier tokens are no longer valid: `rosterd-node token` prints a new one")
+    click.echo("earlier tokens are no longer valid: `rosterd-node token` prints a new one")
     return 0
 
 
@@ -75,7 +75,7 @@ def _members(
 
 def _print_away(table: KeyTable, verb: str) -> None:
     for name in table.away:
-        typer.echo(
+        click.echo(
             f"{name} is away and {verb} the old key: if it comes back, run `rosterd-node join` there again, with a new "
             "token"
         )

@@ -28,7 +28,7 @@ from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_st
 from rosterd.settings import SerfSettings, load
 
 
-def refuse_last(settings_file: Path | None, names: list[str]) -> None:
+def refuse_last(settings_file: Path | None, names: Sequence[str]) -> None:
     """Raise NodeIsLast if a service would have no server that answers without these nodes.
 
     Without a daemon here, that is not known: the command works on nodes without one too.
@@ -39,14 +39,18 @@ def refuse_last(settings_file: Path | None, names: list[str]) -> None:
 
 
 def wait_idle(
-    settings_file: Path | None, names: list[str], within_s: float, skipped: Sequence[str], *, close: bool
+    settings_file: Path | None, names: Sequence[str], within_s: float, skipped: Sequence[str], *, close: bool
 ) -> None:
     """Wait until the nodes are idle on every balancer. Raises NodeInUse."""
     asyncio.run(_waiter(settings_file, skipped).idle(names, within_s, close=close))
 
 
 def ready_and_wait(
-    settings_file: Path | None, names: list[str], within_s: float, skipped: Sequence[str], set_ready: Callable[[], None]
+    settings_file: Path | None,
+    names: Sequence[str],
+    within_s: float,
+    skipped: Sequence[str],
+    set_ready: Callable[[], None],
 ) -> None:
     """Wait for the nodes to join, call `set_ready`, and wait until they are back. Raises NodeInUse."""
     waiter, began_at = _waiter(settings_file, skipped), time.monotonic()
@@ -91,7 +95,7 @@ def note_act(settings_file: Path | None, act: str, reason: str) -> None:
 
 
 def set_state(
-    settings_file: Path | None, names: list[str], word: str, within_s: float, show: Show, reason: str = ""
+    settings_file: Path | None, names: Sequence[str], word: str, within_s: float, show: Show, reason: str = ""
 ) -> None:
     """Make nodes set their tag `state` to `word`, and wait until the cluster shows it.
 
@@ -123,7 +127,7 @@ async def _keep_drained(agent: AgentAccess, nodes: Sequence[str]) -> None:
     await asyncio.gather(*(keep_drained(agent.address, agent.auth_key, node) for node in nodes))
 
 
-def refuse_unknown_services(settings_file: Path | None, names: list[str]) -> None:
+def refuse_unknown_services(settings_file: Path | None, names: Sequence[str]) -> None:
     """Raise NodeUnknown for a service that the daemon here does not have; without a daemon, that is not known.
 
     A service for which some node has a state is accepted, so that the state can be ended after the service has.

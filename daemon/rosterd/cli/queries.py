@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-import typer
+import click
 
 from rosterd import compat
 from rosterd.admin.client import ask, follow
@@ -78,7 +78,7 @@ def checked_admin_of(settings_file: Path | None) -> AdminAddress:
         except SettingsError:
             raise error from None
         warning = f"the settings are not valid; asked at {admin.listen} all the same"
-        typer.echo(f"rosterd: warning: {warning} (`rosterd check` lists what is wrong)", err=True)
+        click.echo(f"rosterd: warning: {warning} (`rosterd check` lists what is wrong)", err=True)
     return AdminAddress(admin.listen, admin.tls_certificate_file)
 
 
@@ -158,7 +158,7 @@ def check_status(settings_file: Path | None, show: Show) -> int:
         show(answer)
         return severity_of(answer)
     except RosterdError as error:
-        typer.echo(f"UNKNOWN: {error}")
+        click.echo(f"UNKNOWN: {error}")
         return UNKNOWN
 
 
@@ -200,7 +200,7 @@ def _follow(admin: AdminAddress, after: str, show: Show) -> None:
                 show(event)
         except DaemonUnreachable as error:
             if str(error) != last_error:
-                typer.echo(f"rosterd: {error}; trying again", err=True)
+                click.echo(f"rosterd: {error}; trying again", err=True)
             last_error = str(error)
         time.sleep(RETRY_S)
 
@@ -223,7 +223,7 @@ def override_guard(settings_file: Path | None) -> int:
     """Send the daemon the signal to override the isolation guard; return 1 if the guard is not engaged."""
     answer = ask_daemon(settings_file, "/v1/status?limit=1")
     if not answer["guard"]:
-        typer.echo("rosterd: the guard is not engaged", err=True)
+        click.echo("rosterd: the guard is not engaged", err=True)
         return 1
     pid = answer["pid"]
     try:
@@ -235,7 +235,7 @@ def override_guard(settings_file: Path | None) -> int:
         raise DaemonUnreachable(
             f"rosterd cannot be signalled (process {pid}: {error.strerror}): run this beside it, as its user or root"
         ) from error
-    typer.echo(f"overridden until it ends: {answer['guard']}")
+    click.echo(f"overridden until it ends: {answer['guard']}")
     return 0
 
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-import typer
+import click
 
 from rosterd.errors import RecordingError
 from rosterd.recording.anonymous import anonymized
@@ -46,7 +46,7 @@ def record(settings_file: Path | None, file: str, since: str, change: Callable[[
         Path(file).write_text(text_of(frames), encoding="ascii")
     except OSError as error:
         raise RecordingError(f"{file}: cannot be written: {error.strerror}") from error
-    typer.echo(f"{file}: {len(frames)} decisions since {frames[0]['time']}")
+    click.echo(f"{file}: {len(frames)} decisions since {frames[0]['time']}")
     return 0
 
 

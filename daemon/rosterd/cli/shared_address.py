@@ -17,8 +17,8 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip
 from pathlib import Path
 from typing import Final
 
+import click
 import psutil
-import typer
 
 from rosterd.errors import ProxyUnreachable, SetupRefused
 from rosterd.model import Address
@@ -219,7 +219,7 @@ def hand_over(settings_file: Path | None, root: Path = ROOT) -> int:
         with _connections_closing(proxy.runtime_socket), undone_if_stopped(root):
             time.sleep(proxy.keep_alive_timeout_s)
             _move(shared, root)
-    typer.echo(f"this machine does not have {shared}, and does not take it until `rosterd handover --end` or a boot")
+    click.echo(f"this machine does not have {shared}, and does not take it until `rosterd handover --end` or a boot")
     return 0
 
 
@@ -295,7 +295,7 @@ def _move(shared: VirtualRouter, root: Path) -> None:
             "it is not in a handover itself, and that its configuration has no `nopreempt` or `preempt_delay`"
         )
     if connections.open:
-        typer.echo(f"connections that were still open, and are reset: {connections.open}")
+        click.echo(f"connections that were still open, and are reset: {connections.open}")
 
 
 class _Connections:
@@ -328,5 +328,5 @@ def _wait(condition: Callable[[], bool], within_s: float) -> bool:
 def _connections_held(addresses: Sequence[Address], longest_s: float) -> AbstractContextManager[None]:
     if nft := shutil.which("nft"):
         return new_connections_held(addresses, longest_s, nft)
-    typer.echo("requests that are in progress fail: `apt install nftables` prevents it", err=True)
+    click.echo("requests that are in progress fail: `apt install nftables` prevents it", err=True)
     return contextlib.nullcontext()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
+from click.testing import CliRunner
 
 from rosterd.cli import app
 from rosterd.cli.shared_address import HANDOVER, undone_if_stopped

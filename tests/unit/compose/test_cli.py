@@ -4,12 +4,10 @@ import json
 from pathlib import Path
 
 import pytest
-from typer import Typer
-from typer.testing import CliRunner
+from click.testing import CliRunner
 
 from compose.__main__ import app
 from compose.local.cluster import ClusterError
-from rosterd.cli import app as rosterd_app
 
 ABSENT = "no-such-cluster"
 
@@ -36,13 +34,6 @@ def test_command_without_a_cluster_fails_with_the_remedy(command: list[str]) -> 
 
     assert isinstance(result.exception, ClusterError)
     assert "no cluster; start one (up)" in str(result.exception)
-
-
-@pytest.mark.parametrize("program", [app, rosterd_app], ids=["compose", "rosterd"])
-def test_help_shows_no_type_after_a_flag(program: Typer) -> None:
-    """A flag takes no value, but `--help <bool>` looks as if it did."""
-    assert "--help  " in (text := CliRunner().invoke(program, ["--help"]).stdout)
-    assert "bool" not in text
 
 
 def test_old_name_of_the_command_wait_works_with_a_warning() -> None:

@@ -1,0 +1,669 @@
+"""Every command's name, options and help, in the order of `rosterd --help`.
+
+A command's docstring is its help and its section of the manual page. It returns its exit code, and imports its
+implementation when it is called, so that help and completion are fast and the daemon does not load other commands.
+"""
+
+# ruff: noqa: PLC0415, PLR0913  late imports, see above; click passes each option as a parameter
+
+from __future__ import annotations
+
+import json
+import math
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from rosterd import __version__
+from rosterd.cli import completion
+from rosterd.errors import RosterdError
+from rosterd.paths import KEYRING, SETTINGS_FILE, SETTINGS_VARIABLE
+
+ABOUT: Final = "A load balancer with service discovery: keeps HAProxy's servers in step with a Serf cluster."
+
+EXAMPLES: Final = """\b
+Example: deploy to one node without a failed request
+  rosterd status              # which servers get traffic?
+  rosterd drain --wait web1   # returns after its last request
+  rosterd ready --wait web1   # returns when it serves again
+  rosterd explain web1        # if it does not: why?
+
+`rosterd COMMAND --help` lists the options of a command."""
+
+INSPECT, DEPLOY, CONFIGURE, SET_UP, INCIDENTS = SECTIONS = (
+    "Inspect the running balancer",
+    "Deploy",
+    "Try settings and templates",
+    "Set up and run",
+    "Handle incidents",
+)
+
+INTERRUPTED: Final = 130
+RESPONSE_S, MAX_RESPONSE_S, WAIT_S = 5.0, 60.0, 300.0
+
+NO_SECONDS: Final = math.inf
+"""The value of a `--wait` that no number follows."""
+
+C = TypeVar("C", bound=click.Command)
+
+
+class _App(click.Group):
+    """Lists commands by section, and turns their results and errors into exit codes."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401
+        super().__init__(*args, **kwargs)
+        self._sections: dict[str, list[click.Command]] = {title: [] for title in SECTIONS}
+
+    def listed(self, section: str, summary: str, cls: type[C]) -> Callable[[Callable[..., Any]], C]:
+        """Return a decorator that adds a command; `summary` is its line in `rosterd --help`."""
+
+        def add(function: Callable[..., Any]) -> C:
+            command = click.command(None, cls, short_help=summary)(function)
+            self.add_command(command)
+            self._sections[section].append(command)
+            return command
+
+        return add
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
+        width = max(map(len, self.commands))
+        for title, commands in self._sections.items():
+            with formatter.section(title):
+                formatter.write_dl([(f"{each.name:{width}}", each.short_help or "") for each in commands])
+
+    def invoke(self, ctx: click.Context) -> None:
+        try:
+            code = super().invoke(ctx)
+        except RosterdError as error:
+            sys.stderr.writelines(f"rosterd: {line}\n" for line in str(error).splitlines())
+            code = error.exit_code
+        except KeyboardInterrupt:  # click would exit with 1, which is a command's negative result
+            code = INTERRUPTED
+        ctx.exit(code)
+
+
+class _WaitCommand(click.Command):
+    """A command with `--wait [SECONDS]`. click's optional values would take the node of `--wait web1` as one."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        pairs = zip(args, [*args[1:], ""], strict=False)
+        words = [f"--wait={NO_SECONDS}" if word == "--wait" and not _is_number(then) else word for word, then in pairs]
+        return super().parse_args(ctx, words)
+
+
+def _is_number(word: str) -> bool:
+    try:
+        float(word)
+    except ValueError:
+        return False
+    return True
+
+
+class _Seconds(click.FloatRange):
+    """A duration. `nan` passes every range check, and a wait for it would never end."""
+
+    name = "number of seconds"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:  # noqa: ANN401
+        seconds: float = super().convert(value, param, ctx)
+        if math.isnan(seconds):
+            self.fail(f"{value!r} is not a valid {self.name}.", param, ctx)
+        return seconds
+
+
+def _settings_file(context: click.Context, _: click.Parameter, given: Path | None) -> Path | None:
+    """Choose the settings file: the option after the command, the one before it, the variable, or the default file."""
+    is_own = context.get_parameter_source("settings") is ParameterSource.COMMANDLINE
+    before_command: Path | None = context.find_root().params.get("settings")
+    chosen = given if is_own or before_command is None else before_command
+    if chosen is not None:
+        return chosen
+    try:
+        return SETTINGS_FILE if SETTINGS_FILE.exists() else None
+    except OSError:  # reading the file will raise an error that says why
+        return SETTINGS_FILE
+
+
+# These types only make shells complete file names. The commands open the files, and have their own exit codes.
+_PATH: Final = click.Path(readable=False, path_type=Path)
+_FILE_NAME: Final = click.Path(readable=False)
+
+_flag = partial(click.option, is_flag=True)
+_seconds = partial(click.option, metavar="SECONDS", show_default=True)
+
+_settings = click.option(
+    "--settings",
+    type=_PATH,
+    metavar="FILE",
+    envvar=SETTINGS_VARIABLE,
+    show_envvar=True,
+    callback=_settings_file,
+    help=f"The settings file [default: {SETTINGS_FILE}, if it exists]",
+)
+_json = _flag("--json", "as_json", help="Print JSON")
+_reason = click.option("--reason", metavar="TEXT", default="", help="Reason, for the audit log of every balancer")
+_service = click.option("--service", metavar="NAME", default="", help="List only this service")
+_members = click.option(
+    "--members",
+    "members_file",
+    type=_FILE_NAME,
+    metavar="FILE",
+    help="Output of `rosterd members --json` or `serf members -format=json`; - is standard input",
+)
+_nodes = click.argument("nodes", metavar="NODE[/SERVICE]...", nargs=-1, required=True)
+_node_timeout = _seconds(
+    "--timeout", type=_Seconds(0.1, MAX_RESPONSE_S), default=RESPONSE_S, help="Time for the nodes to respond"
+)
+_timeout = _seconds(
+    "--timeout",
+    type=_Seconds(0.1),
+    help=f"Time for the nodes to respond [default: {RESPONSE_S:g}], and for a --wait without SECONDS",
+)
+_wait = click.option(
+    "--wait",
+    type=_Seconds(0),
+    default=0.0,
+    metavar="[SECONDS]",
+    help=f"Wait for every balancer, for at most SECONDS, or --timeout, or {WAIT_S:g} s; 0 does not wait",
+)
+_skip = click.option(
+    "--skip-balancer",
+    "skipped",
+    metavar="NAME",
+    multiple=True,
+    help="Continue without this balancer if it cannot report; repeatable",
+)
+_close = _flag("--close-connections", "close", help="Close a node's remaining connections when the wait times out")
+_force = _flag("--force", help="Continue even if a service has no other healthy server, or is unknown")
+
+
+@click.group("rosterd", cls=_App, help=ABOUT, epilog=EXAMPLES)
+@click.option("--settings", type=_PATH, metavar="FILE", help="The settings file, for any command.")
+@click.version_option(__version__, message="rosterd %(version)s", help="Print the version and exit.")
+@completion.install_option
+@completion.show_option
+def app(**_: object) -> None:
+    """The root command; its subcommands read `--settings` from the context."""
+
+
+@app.listed(INSPECT, "Show services, servers and problems.", click.Command)
+@_settings
+@_service
+@click.option("--state", metavar="STATE", default="", help="List servers that are up, down, unknown, drain or maint")
+@_flag("--unhealthy", help="Omit the servers that are up; --json still lists those that are kept")
+@_flag("--check", help="Print one line for a monitoring system; exit code 0 OK, 1 warning, 2 critical, 3 unknown")
+@_json
+def status(*, settings: Path | None, service: str, state: str, unhealthy: bool, check: bool, as_json: bool) -> int:
+    """Show the state of the daemon and of HAProxy. Exit code 1 if clients are not served, or changes fail."""
+    from rosterd.cli import output, queries
+
+    if check:
+        return queries.check_status(settings, output.print_check)
+    show = output.print_unhealthy if unhealthy else output.print_status
+    selected = {"service": service, "state": "unhealthy" if unhealthy else state}
+    return queries.status(settings, selected, output.print_json if as_json else show)
+
+
+@app.listed(INSPECT, "Watch services, servers and changes live.", click.Command)
+@_settings
+@_seconds("--interval", type=_Seconds(0.1), default=1.0, help="Refresh interval")
+@click.option("-n", "--count", metavar="COUNT", type=click.IntRange(1), help="Exit after this many refreshes")
+def top(*, settings: Path | None, interval: float, count: int | None) -> int:
+    """Show services, servers, traffic and recent changes until q is pressed. In a pipe, print them once."""
+    from rosterd.cli.top import run as show
+
+    return show(settings, interval, count)
+
+
+@app.listed(INSPECT, "Show why a node gets traffic, or gets none.", click.Command)
+@click.argument("node")
+@_settings
+@click.option(
+    "--if", "what_if", metavar="KEY=VALUE", default="", help="Decide with another setting, such as policy.hold_s=10"
+)
+@_json
+def explain(*, node: str, settings: Path | None, what_if: str, as_json: bool) -> int:
+    """Show each condition that NODE must meet to get traffic, and which one fails. Exit code 1 if it gets none.
+
+    NODE is a node's tag `node` or its Serf name. For the name of a service, show which of its members get traffic; exit
+    code 1 if they are fewer than its `min_servers`.
+    """
+    from rosterd.cli import output, queries
+
+    return queries.explain(settings, node, what_if, output.print_json if as_json else output.print_explanation)
+
+
+@app.listed(INSPECT, "List the members of the cluster.", click.Command)
+@_settings
+@_service
+@click.option(
+    "--state", metavar="STATE", default="", help="List alive, leaving, left, failed, unseen or quarantined members"
+)
+@_json
+def members(*, settings: Path | None, service: str, state: str, as_json: bool) -> int:
+    """List the members of the cluster, as the running daemon knows them."""
+    from rosterd.cli import output, queries
+
+    show = output.print_json if as_json else output.print_members
+    return queries.members(settings, {"service": service, "state": state}, show)
+
+
+@app.listed(INSPECT, "List all balancers, and how they differ.", click.Command)
+@_settings
+@_json
+def balancers(*, settings: Path | None, as_json: bool) -> int:
+    """Show what each balancer of the cluster serves. Exit code 1 if one does not respond, or has other servers."""
+    from rosterd.cli import output, queries
+
+    return queries.balancers(settings, output.print_json if as_json else output.print_balancers)
+
+
+@app.listed(INSPECT, "Show recent log events, or follow them.", click.Command)
+@_settings
+@_flag("--follow", "-f", help="Keep printing new events until Ctrl-C")
+@click.option(
+    "--limit",
+    "-n",
+    metavar="COUNT",
+    type=click.IntRange(1, 1000),
+    default=100,
+    show_default=True,
+    help="Event limit",
+)
+@_flag("--acts", help="Show only the audit log: operators' commands, edits and manual overrides")
+@_json
+def events(*, settings: Path | None, follow: bool, limit: int, acts: bool, as_json: bool) -> int:
+    """Show recent log events, oldest first. Level info and above is included whatever `log.level` is."""
+    from rosterd.cli import output, queries
+
+    run_events = queries.follow_events if follow else queries.events
+    show = output.print_event_json if as_json else output.print_event
+    return run_events(settings, queries.ACTS if acts else (), limit, show)
+
+
+@app.listed(INSPECT, "Print the installed version, or the running ones.", click.Command)
+@_settings
+@_flag("--running", help="Also print the running versions; fails if the daemon does not respond")
+@_json
+def version(*, settings: Path | None, running: bool, as_json: bool) -> int:
+    """Print the version of this program; with `--running`, also those of the running daemon and HAProxy."""
+    others: Mapping[str, str | None] = {}
+    if running:
+        from rosterd.cli import queries
+
+        others = queries.running_versions(settings)
+    if as_json:
+        click.echo(json.dumps({"version": __version__, **others}, indent=2))
+        return 0
+    click.echo(f"rosterd {__version__}")
+    for name, number in others.items():
+        click.echo(f"{name} {number or 'unknown'}, running")
+    return 0
+
+
+def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
+    """Return the time for the nodes to respond, and the time to wait for the balancers."""
+    return min(timeout or RESPONSE_S, MAX_RESPONSE_S), (timeout or WAIT_S) if wait == NO_SECONDS else wait
+
+
+@app.listed(DEPLOY, "Stop sending new requests to nodes.", _WaitCommand)
+@_nodes
+@_settings
+@_timeout
+@_wait
+@_skip
+@_reason
+@_close
+@_force
+@_json
+def drain(
+    *,
+    nodes: tuple[str, ...],
+    settings: Path | None,
+    timeout: float | None,
+    wait: float,
+    skipped: tuple[str, ...],
+    reason: str,
+    close: bool,
+    force: bool,
+    as_json: bool,
+) -> int:
+    """Drain nodes on every balancer, by setting their tag `state=drain`: no new requests, running ones finish.
+
+    NODE is a node's tag `node` or its Serf name; NODE/SERVICE drains it in one service only. With `--wait`, return when
+    the nodes are idle: no balancer has a request on them, or can still send them one.
+    """
+    from rosterd.cli import node_commands, output
+
+    response_s, wait_s = _timeouts(timeout, wait)
+    if close and not wait_s:
+        raise click.UsageError("--close-connections needs --wait")
+    if not force:
+        node_commands.refuse_unknown_services(settings, nodes)
+        node_commands.refuse_last(settings, nodes)
+    show = output.print_json if as_json else output.print_states
+    node_commands.set_state(settings, nodes, "drain", response_s, show, reason)
+    if wait_s:
+        node_commands.wait_idle(settings, nodes, wait_s, skipped, close=close)
+    return 0
+
+
+@app.listed(DEPLOY, "Put nodes into maintenance.", click.Command)
+@_nodes
+@_settings
+@_node_timeout
+@_reason
+@_force
+@_json
+def maint(
+    *, nodes: tuple[str, ...], settings: Path | None, timeout: float, reason: str, force: bool, as_json: bool
+) -> int:
+    """Put nodes into maintenance on every balancer, by setting their tag `state=maint`: no requests, no health checks.
+
+    NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes it in one service only.
+    """
+    from rosterd.cli import node_commands, output
+
+    if not force:
+        node_commands.refuse_unknown_services(settings, nodes)
+        node_commands.refuse_last(settings, nodes)
+    show = output.print_json if as_json else output.print_states
+    node_commands.set_state(settings, nodes, "maint", timeout, show, reason)
+    return 0
+
+
+@app.listed(DEPLOY, "Return nodes to service.", _WaitCommand)
+@_nodes
+@_settings
+@_timeout
+@_wait
+@_skip
+@_reason
+@_json
+def ready(
+    *,
+    nodes: tuple[str, ...],
+    settings: Path | None,
+    timeout: float | None,
+    wait: float,
+    skipped: tuple[str, ...],
+    reason: str,
+    as_json: bool,
+) -> int:
+    """Return nodes to service on every balancer, by deleting their tag `state`.
+
+    NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes one service only. With `--wait`, return when
+    the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
+    slow start is over.
+    """
+    from rosterd.cli import node_commands, output
+
+    response_s, wait_s = _timeouts(timeout, wait)
+    show = output.print_json if as_json else output.print_states
+    node_commands.refuse_unknown_services(settings, nodes)
+    set_ready = partial(node_commands.set_state, settings, nodes, "ready", response_s, show, reason)
+    if wait_s:
+        node_commands.ready_and_wait(settings, nodes, wait_s, skipped, set_ready)
+    else:
+        set_ready()
+    return 0
+
+
+@app.listed(DEPLOY, "Rolling restart: drain each node and run a command for it.", click.Command)
+@click.argument("command", type=_FILE_NAME, metavar="-- COMMAND...", nargs=-1, required=True)
+@_settings
+@click.option("--match", metavar="TAG=VALUE", multiple=True, help="Select nodes by tag [default: role=backend]")
+@click.option("--after", metavar="NODE", default="", help="Resume after this node, in the order of names")
+@click.option(
+    "--at-most", metavar="COUNT", type=click.IntRange(1), default=1, show_default=True, help="Nodes drained at a time"
+)
+@_seconds(
+    "--wait",
+    type=_Seconds(1),
+    default=WAIT_S,
+    help="Time for a node to become idle, and again for each step of its return; slow start is added",
+)
+@_seconds("--command-timeout", type=_Seconds(1), default=600.0, help="Time for each run of the command")
+@_skip
+@_close
+@_flag("--dry-run", help="Print the nodes in order and check the preconditions; change nothing")
+def roll(
+    *,
+    command: tuple[str, ...],
+    settings: Path | None,
+    match: tuple[str, ...],
+    after: str,
+    at_most: int,
+    wait: float,
+    command_timeout: float,
+    skipped: tuple[str, ...],
+    close: bool,
+    dry_run: bool,
+) -> int:
+    """Run COMMAND for one node after the other, while the node is drained; {} in COMMAND is the node's name.
+
+    Each node is drained, its requests finish, the command runs, and the node returns. The next one follows when it is
+    back on every balancer. The first node that does not return stops the rolling restart.
+    """
+    from rosterd.cli import node_commands
+    from rosterd.cli.roll import Roll
+
+    tags = {tag: value for tag, _, value in (text.partition("=") for text in match or ["role=backend"])}
+    steps = Roll(command, tags, after, at_most, wait, command_timeout, close)
+    node_commands.roll_over(settings, steps, skipped, is_dry_run=dry_run)
+    return 0
+
+
+# `check`, `plan`, `render` and `run` start the render process first: it loads Jinja while they load their own modules.
+
+
+@app.listed(CONFIGURE, "Validate the settings and the template.", click.Command)
+@_settings
+def check(*, settings: Path | None) -> int:
+    """Validate settings and template, and run `haproxy -c` on the rendered configuration, with and without servers."""
+    from rosterd.config.render_child import RenderChild
+
+    with closing(RenderChild()) as child:
+        from rosterd.cli import dry_run
+
+        return dry_run.check(settings, child)
+
+
+@app.listed(CONFIGURE, "Show what would change in HAProxy, and why.", click.Command)
+@_settings
+@_members
+@_json
+def plan(*, settings: Path | None, members_file: str | None, as_json: bool) -> int:
+    """Show what the files on disk would change in HAProxy, and why. Exit code 1 if they would change anything."""
+    from rosterd.config.render_child import RenderChild
+
+    with closing(RenderChild()) as child:
+        from rosterd.cli import dry_run, output
+
+        return dry_run.plan(settings, members_file, output.print_json if as_json else output.print_plan, child)
+
+
+@app.listed(CONFIGURE, "Print the rendered HAProxy configuration.", click.Command)
+@_settings
+@_members
+def render(*, settings: Path | None, members_file: str | None) -> int:
+    """Print the HAProxy configuration for the members of the running daemon, or for those in a file."""
+    from rosterd.config.render_child import RenderChild
+
+    with closing(RenderChild()) as child:
+        from rosterd.cli import dry_run
+
+        return dry_run.render(settings, members_file, child)
+
+
+@app.listed(SET_UP, "Make this machine a balancer.", click.Command)
+@_settings
+@click.option(
+    "--join", metavar="TOKEN", help="Join the cluster of this token; - reads it from standard input, @FILE from a file"
+)
+@click.option("--name", metavar="NAME", help="The node's name [default: the host name]")
+@click.option(
+    "--address",
+    metavar="ADDRESS",
+    help="This machine's address in the cluster, or its interface [default: the first private address]",
+)
+@click.option("--http-port", metavar="PORT", type=int, help="Port for clients [default: 80]")
+@click.option("--role", metavar="ROLE", help="Role of the web nodes [default: backend]")
+@click.option("--node-port", metavar="PORT", type=int, help="Port of the web servers [default: 3000]")
+@click.option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address, which keepalived moves between balancers")
+@click.option("--vip-interface", metavar="NAME", help="Interface for that address [default: the one in its network]")
+@_flag("--dry-run", help="Print the files that would be written")
+def init(
+    *,
+    settings: Path | None,
+    join: str | None,
+    name: str | None,
+    address: str | None,
+    http_port: int | None,
+    role: str | None,
+    node_port: int | None,
+    vip: str | None,
+    vip_interface: str | None,
+    dry_run: bool,
+) -> int:
+    """Make this machine a balancer of a new cluster, or of the one that `--join` names. Needs systemd.
+
+    In a terminal, the first run prompts for each value that no option gives.
+    """
+    from rosterd.cli import balancer
+    from rosterd.cli.first_settings import Choices
+    from rosterd.cli.shared_address import shared_address
+
+    if vip is None and vip_interface is not None:
+        raise click.UsageError("--vip-interface needs --vip")
+    choices = Choices(address, http_port, role, node_port)
+    shared = None if vip is None else shared_address(vip, vip_interface)
+    return (balancer.show if dry_run else balancer.init)(settings, choices, name, join, shared)
+
+
+@app.listed(SET_UP, "Run the daemon in the foreground.", click.Command)
+@_settings
+def run(*, settings: Path | None) -> int:
+    """Run the daemon in the foreground."""
+    from rosterd.config.render_child import RenderChild
+
+    with closing(RenderChild()) as child:
+        from rosterd import daemon
+
+        daemon.run(settings, child)
+    return 0
+
+
+@app.listed(SET_UP, "Move the virtual IP address to another balancer.", click.Command)
+@_flag("--end", help="Let this machine take the address again")
+@_settings
+def handover(*, end: bool, settings: Path | None) -> int:
+    """Move the address of `rosterd init --vip` to another balancer, for example before this machine is restarted."""
+    from rosterd.cli import shared_address
+
+    return shared_address.end_handover() if end else shared_address.hand_over(settings)
+
+
+@app.listed(SET_UP, "List or rotate the gossip keys.", click.Group)
+def keys() -> None:
+    """List or rotate the keys that encrypt the cluster's gossip."""
+
+
+@keys.command("list", short_help="Show which gossip keys the members have.")
+@_settings
+@_node_timeout
+@_json
+def list_keys(*, settings: Path | None, timeout: float, as_json: bool) -> int:
+    """Show a digest of each gossip key and how many members have it. Exit code 1 if members have different keys."""
+    from rosterd.cli import gossip_keys, output
+
+    return gossip_keys.list_keys(settings, timeout, output.print_json if as_json else output.print_keys)
+
+
+@keys.command(short_help="Replace the gossip key on all members.")
+@_settings
+@click.option("--keyring", type=_PATH, metavar="FILE", help=f"The local agent's `keyring_file` [default: {KEYRING}]")
+@_node_timeout
+@click.option(
+    "--without", metavar="NODE", multiple=True, help="Continue without this failed node, which must rejoin; repeatable"
+)
+@_flag("--dry-run", help="Print what would change")
+def rotate(
+    *, settings: Path | None, keyring: Path | None, timeout: float, without: tuple[str, ...], dry_run: bool
+) -> int:
+    """Replace the gossip key on all members. If a run was interrupted, the next one resumes it."""
+    from rosterd.cli import gossip_keys
+
+    return (gossip_keys.show_rotation if dry_run else gossip_keys.rotate)(settings, keyring, timeout, without)
+
+
+@app.listed(INCIDENTS, "Save the daemon's recent decisions to a file.", click.Command)
+@click.argument("file", type=_FILE_NAME)
+@_settings
+@click.option("--since", metavar="TIME", default="10m", show_default=True, help="How far back: 90s, 10m, 2h or 1d")
+@_flag("--anonymous", help="Replace names and addresses")
+def record(*, file: str, settings: Path | None, since: str, anonymous: bool) -> int:
+    """Save the daemon's decisions and their input to FILE (- is standard output), for `rosterd replay`.
+
+    The daemon does not have to be running.
+    """
+    from rosterd.cli import recordings
+
+    return recordings.record(settings, file, since, recordings.make_anonymous if anonymous else tuple)
+
+
+@app.listed(INCIDENTS, "Replay a recording, also with other settings.", click.Command)
+@click.argument("file", type=_FILE_NAME)
+@click.option(
+    "--set",
+    "assignments",
+    metavar="KEY=VALUE",
+    multiple=True,
+    help="Decide with another setting, such as policy.hold_s=10",
+)
+@_json
+def replay(*, file: str, assignments: tuple[str, ...], as_json: bool) -> int:
+    """Replay the decisions in FILE (- is standard input), and show those that differ. Exit code 1 if any does.
+
+    `rosterd record` writes such a file.
+    """
+    from rosterd.cli import output, recordings
+
+    return recordings.replay(file, assignments, output.print_json if as_json else output.print_replay)
+
+
+@app.listed(INCIDENTS, "Override the isolation guard.", click.Group)
+def guard() -> None:
+    """The isolation guard keeps the servers of failed members while this balancer may be cut off from the cluster."""
+
+
+@guard.command(short_help="Remove failed servers although the guard is engaged.")
+@_settings
+@_reason
+def override(*, settings: Path | None, reason: str) -> int:
+    """Remove the servers of failed members after their hold time, although the guard is engaged.
+
+    The override lasts until the guard disengages. Exit code 1 if the guard is not engaged.
+    """
+    from rosterd.cli import node_commands, queries
+
+    code = queries.override_guard(settings)
+    if code == 0:
+        node_commands.note_act(settings, "guard override", reason)
+    return code
+
+
+@guard.command(hidden=True)
+@_settings
+@_reason
+def release(*, settings: Path | None, reason: str) -> int:
+    """The deprecated name of `rosterd guard override`."""
+    click.echo("rosterd: warning: `guard release` is deprecated: run `rosterd guard override`", err=True)
+    code: int = click.get_current_context().invoke(override, settings=settings, reason=reason)
+    return code

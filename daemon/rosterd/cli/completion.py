@@ -1,0 +1,104 @@
+"""Shell completion: `--install-completion`, `--show-completion`, and the scripts that earlier releases installed.
+
+click generates the scripts and serves their requests (`_ROSTERD_COMPLETE=bash_complete`). Earlier releases wrote
+scripts with another protocol (`complete_bash`) into users' home directories, which an upgrade does not touch.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+import click
+from click.shell_completion import ShellComplete, get_completion_class, split_arg_string
+
+PROGRAM: Final = "rosterd"
+VARIABLE: Final = "_ROSTERD_COMPLETE"
+
+_FILES: Final = {
+    "bash": (".bash_completions/rosterd.sh", ".bashrc", "source '{}'"),
+    "zsh": (".zfunc/_rosterd", ".zshrc", "fpath+=~/.zfunc; autoload -Uz compinit; compinit"),
+    "fish": (".config/fish/completions/rosterd.fish", "", ""),
+}
+"""For each shell: the script, the start-up file, and its line that loads the script."""
+
+
+def _script(app: click.Command, shell: str) -> str:
+    kind = get_completion_class(shell) if shell in _FILES else None
+    if kind is None:
+        raise click.ClickException(f"there is no completion for the shell {shell!r}; supported: {', '.join(_FILES)}")
+    return kind(app, {}, PROGRAM, VARIABLE).source()
+
+
+def _shell() -> str:
+    """Return the shell that started this process, or else the user's login shell."""
+    import shellingham  # noqa: PLC0415  no other command needs it
+
+    try:
+        return str(shellingham.detect_shell()[0])
+    except shellingham.ShellDetectionFailure:
+        return Path(os.environ.get("SHELL", "")).name
+
+
+def _show(context: click.Context, _: click.Parameter, wanted: object) -> None:
+    if wanted and not context.resilient_parsing:
+        click.echo(_script(context.command, _shell()))
+        context.exit()
+
+
+def _install(context: click.Context, _: click.Parameter, wanted: object) -> None:
+    if not wanted or context.resilient_parsing:
+        return
+    shell = _shell()
+    script = _script(context.command, shell)
+    name, start_up, line = _FILES[shell]
+    path = Path.home() / name
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(script, encoding="utf-8")
+        if start_up:
+            _append_once(Path.home() / start_up, os.fsencode(line.format(path)))
+    except OSError as error:
+        raise click.ClickException(f"{error.filename or path}: cannot be written: {error.strerror}") from error
+    click.echo(f"{shell} completion installed in {path}; it takes effect in a new shell")
+    context.exit()
+
+
+def _append_once(path: Path, line: bytes) -> None:
+    if not path.exists() or line not in path.read_bytes():
+        with path.open("ab") as file:
+            file.write(b"\n%b\n" % line)
+
+
+install_option = click.option(
+    "--install-completion", is_flag=True, callback=_install, help="Install completion for bash, zsh or fish."
+)
+show_option = click.option(
+    "--show-completion", is_flag=True, callback=_show, help="Print the completion script for the current shell."
+)
+
+
+def serve_old_script(app: click.Command) -> int | None:
+    """Serve a request in the protocol of earlier releases and return the exit code; None without such a request."""
+    action, _, shell = os.environ.get(VARIABLE, "").partition("_")
+    if action not in ("source", "complete") or shell not in _FILES:
+        return None
+    if action == "source":
+        click.echo(_script(app, shell))
+        return 0
+    if shell == "bash":
+        words = [*split_arg_string(os.environ["COMP_WORDS"]), ""][: int(os.environ["COMP_CWORD"]) + 1]
+    else:
+        typed = os.environ.get("_TYPER_COMPLETE_ARGS", "")
+        words = split_arg_string(typed) + ([""] if typed.endswith(" ") else [])
+    found = ShellComplete(app, {}, PROGRAM, VARIABLE).get_completions(words[1:-1], "".join(words[-1:]))
+    names = [item.value for item in found if item.type == "plain" and re.fullmatch(r"[\w-]+", item.value)]
+    if shell == "fish" and os.environ.get("_TYPER_COMPLETE_FISH_ACTION") == "is-args":
+        return 0 if names else 1  # with 1, fish completes file names
+    if shell == "zsh":  # the script evaluates this
+        click.echo(f"compadd -- {' '.join(names)}" if names else "_files")
+    else:
+        click.echo("\n".join(names))
+    return 0
