@@ -95,24 +95,35 @@ def config_lines(text: str) -> Iterator[ConfigLine]:
         yield ConfigLine(number, line, written, words, section, depth > 0)
 
 
-def sections_for(text: str, services: Collection[str]) -> str:
-    """Return the part of a text that says all of these services' servers: their sections, and all `defaults`.
+class SectionIndex:
+    """Finds the sections of a few services among a thousand, with one pass over the configuration for all queries."""
 
-    Returns the whole text where that part is not clear at a glance.
-    """
-    found = list(_HEADING.finditer(text))
-    if not found or _IS_QUOTED.search(text):
-        return text
-    kept, missing = list[str](), set(services)
-    begins = [0, *(each.start() for each in found[1:]), len(text)]
-    for each, (begin, end) in zip(found, pairwise(begins), strict=True):
-        keyword, name = each.groups()
-        if keyword == "defaults" or (keyword in ("backend", "listen") and name in services):
-            kept.append(text[begin:end])
-            missing.discard(name)
-        elif sum(map(_NESTING.__getitem__, _CONDITION.findall(text, begin, end))) != 0:
-            return text  # the condition holds for later sections too
-    return text if missing else "".join(kept)
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._shared: list[tuple[int, int]] = []
+        self._named: dict[str, list[tuple[int, int]]] = {}
+        found = [] if _IS_QUOTED.search(text) else list(_HEADING.finditer(text))
+        begins = [0, *(each.start() for each in found[1:]), len(text)]
+        for each, span in zip(found, pairwise(begins), strict=False):
+            keyword, name = each.groups()
+            if sum(map(_NESTING.__getitem__, _CONDITION.findall(text, *span))) != 0:
+                self._named.clear()  # the condition holds for later sections too
+                return
+            if keyword == "defaults":
+                self._shared.append(span)
+            elif keyword in ("backend", "listen"):
+                self._named.setdefault(name, []).append(span)
+
+    def excerpt(self, services: Collection[str]) -> str:
+        """Return these services' sections and all `defaults`; the whole text where that is not clear at a glance."""
+        if any(name not in self._named for name in services):
+            return self._text
+        spans = sorted((*self._shared, *(span for name in services for span in self._named[name])))
+        return "".join(self._text[begin:end] for begin, end in spans)
+
+
+def sections_for(text: str, services: Collection[str]) -> str:
+    return SectionIndex(text).excerpt(services)
 
 
 def template_numbers(text: str) -> range:
