@@ -56,7 +56,7 @@ def test_hosts_change_without_a_reload(balancer: Balancer) -> None:
     assert balancer.running().pid == worker
     balancer.wait_converged()
     event = next(event for event in balancer.daemon.events("servers.changed") if "host" in event["changes"][0])
-    assert event["changes"] == [
+    assert [change for change in event["changes"] if "hosts." not in change] == [
         "health checks of shop use host new.example.org",
         "host new.example.org leads to shop",
         "host *.example.com leads to shop",
@@ -65,7 +65,8 @@ def test_hosts_change_without_a_reload(balancer: Balancer) -> None:
     ]
     names = ["new.example.org", "example.com:*", "eu.example.com:*"]
     map_file = balancer.haproxy.config.with_name(f"{balancer.haproxy.config.name}.hosts")
-    lines = ["shop:CHECK new.example.org", *(f"{name} shop" for name in names)]
+    lines = ["shop:CHECK new.example.org", "USES.hosts /", "USES.hosts.2 /", "USES.hosts.3 /"]
+    lines += (f"{name} shop" for name in names)
     assert map_file.read_text(encoding="utf-8").splitlines() == lines
 
     balancer.kill_haproxy()

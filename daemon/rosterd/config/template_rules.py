@@ -27,6 +27,7 @@ from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.parser import ServerDefaults
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
+from rosterd.settings.routes import default_service
 
 MAX_RULES_SHOWN = 10
 
@@ -134,6 +135,7 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
     """Yield a warning for each key that is set, and that only a line of the template can put into effect."""
     source = "".join((template.source, *(part.source for part in template.parts)))
     services, proxy = settings.services, settings.proxy
+    first = next((each for each in services if each.mode == "http"), None)
     needs = {
         "proxy.trusted_proxies": (proxy.trusted_proxies is not None, "trusted_proxies"),
         "proxy.accept_proxy_protocol": (proxy.accept_proxy_protocol, "accept_proxy_protocol"),
@@ -143,6 +145,10 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
         "services.retries": (any(each.retries is not None for each in services), "service.retries"),
         "services.retry_on": (any(each.retry_on for each in services), "service.retry_on"),
         "services.wait_for_server_s": (any(each.wait_for_server_s for each in services), "wait_for_server_s"),
+        "services.paths": (any(each.paths for each in services), ".paths"),
+        "services.strip_path": (any(each.strip_path for each in services), ".strip_path"),
+        "services.canary_of": (any(each.canary_of for each in services), ".canary_of"),
+        "that the default service is not the first": (default_service(services) is not first, "default_service"),
     }
     for key, (is_set, word) in needs.items():
         if is_set and word not in source:

@@ -45,6 +45,10 @@ class ServiceView:
     bind: str | None
     balance: str
     hosts: tuple[str, ...]
+    paths: tuple[str, ...]
+    strip_path: bool
+    canary_of: str | None
+    canary_percent: float | None
     server_maxconn: int | None
     retry_on: str | None
     retries: int | None
@@ -95,6 +99,8 @@ class Variables:
     tls: TlsView | None
     """None if HAProxy serves no HTTPS."""
     services: tuple[ServiceView, ...]
+    default_service: str | None
+    """The service of requests that match no route; None if they get 404."""
     routes: tuple[Route, ...]
     wildcard_labels: tuple[int, ...]
     balancer: Balancer

@@ -1,4 +1,8 @@
-"""The variables of a template, and the configuration hash."""
+"""The variables of a template, and the configuration hash. Pure.
+
+The configuration has a line with `structure`, a hash of it without its servers. HAProxy shows this hash in `show info`,
+so a daemon that has just started knows which settings and template HAProxy runs.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +22,8 @@ from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.parser import read_contents, without_sections
 from rosterd.proxy.config_text.state_file import with_server_state
 from rosterd.settings import WILDCARD, CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
+from rosterd.settings.routes import default_service
 from rosterd.settings.schema import effective_retries, effective_service
-
-# The routes from host names to services, in the order in which HAProxy must test them.
-#
-# Pure. Full names come before wildcards, and a longer wildcard comes before a shorter one, whatever their services:
-# `api.example.org`, then `*.api.example.org`, then `*.example.org`.
 
 USUAL_LABELS = 4
 """Wildcards up to this number of labels behind `*.` come and go without another text of the configuration."""
@@ -36,23 +36,16 @@ def wildcard_labels(services: Iterable[ServiceSettings]) -> tuple[int, ...]:
 
 
 def routes(services: Iterable[ServiceSettings]) -> tuple[Route, ...]:
-    """Return the routes to all HTTP services that have hosts."""
+    """Return the routes by host name alone, in the order in which to test them: full names, then longer wildcards."""
     exact: list[Route] = []
     suffixes: list[Route] = []
-    for service in services:
+    for service in (each for each in services if each.takes_all_paths):
         if names := tuple(host for host in service.hosts if not host.startswith(WILDCARD)):
             exact.append(Route(service.name, names, is_suffix=False))
         ends = [host.removeprefix("*") for host in service.hosts if host.startswith(WILDCARD)]
         suffixes += [Route(service.name, (end,), is_suffix=True) for end in ends]
     return (*exact, *sorted(suffixes, key=lambda route: -len(route.hosts[0])))
 
-
-# The variables of a template, and the digest of its texts.
-#
-# Pure; `template_engine` makes the text itself, in a separate process. The text has a line with `structure`, a digest
-# of
-# the text without its servers. HAProxy shows this digest in `show info`, so a daemon that has just started knows which
-# settings and template HAProxy runs.
 
 SAMPLES = (
     Server("sample-v4", 1, IPv4Address("192.0.2.1"), 1, 100, AdminState.READY),
@@ -134,11 +127,13 @@ def variables(
 ) -> Variables:
     """Return the variables of a template with these servers and balancers."""
     services = tuple(services)
+    default = default_service(services)
     without = Variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
         tls=_tls_view(tls, proxy) if tls.is_on else None,
         services=tuple(_view(effective_service(service, proxy)) for service in services),
+        default_service=default.name if default else None,
         routes=routes(services),
         wildcard_labels=wildcard_labels(services),
         balancer=balancers.this,
@@ -223,6 +218,10 @@ def _view(service: ServiceSettings) -> ServiceView:
         bind=service.bind,
         balance=service.balance,
         hosts=service.hosts,
+        paths=service.paths,
+        strip_path=service.strip_path,
+        canary_of=service.canary_of,
+        canary_percent=service.canary_percent,
         server_maxconn=service.server_maxconn,
         retry_on=service.retry_on,
         retries=service.retries,

@@ -9,6 +9,7 @@ from typing import Annotated, Final, Self
 from pydantic import BaseModel, model_validator
 
 from rosterd.model import Endpoint
+from rosterd.settings.routes import route_problems
 from rosterd.settings.sections import (
     AdminSettings,
     LogSettings,
@@ -23,7 +24,7 @@ from rosterd.settings.values import FewServices, Section, bind_endpoints
 
 
 class Settings(Section):
-    """Everything."""
+    """All sections of the settings file."""
 
     serf: SerfSettings = SerfSettings()
     proxy: ProxySettings = ProxySettings()
@@ -55,8 +56,8 @@ class Settings(Section):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        problems = (*(f"services: {problem}" for problem in self._problems_between_services()), *self._shared_ports())
-        if problems:
+        between = (f"services: {problem}" for problem in self._problems_between_services())
+        if problems := (*between, *route_problems(self.services), *self._shared_ports()):
             raise ValueError("; ".join(problems))
         return self
 
@@ -65,11 +66,6 @@ class Settings(Section):
             yield "there is none"
         if twice := _repeated(service.name for service in self.services):
             yield f"the name {', '.join(twice)} is given twice"
-        if shared := _repeated(host.lower() for service in self.services for host in service.hosts):
-            yield f"the host {', '.join(shared)} is given twice"
-        over_http = [service for service in self.services if service.mode == "http"]
-        if unreachable := [service.name for service in over_http[1:] if not service.hosts]:
-            yield f"{', '.join(unreachable)} has no hosts, and only the first HTTP service may have none"
         for each in (each for each in self.services if each.wait_for_server_s):
             if (self.proxy.retries if each.retries is None else each.retries) == 0:
                 yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
@@ -134,19 +130,13 @@ def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckS
     return check.model_copy(update=values)
 
 
-# How long an old worker of HAProxy may finish the requests of each service.
-#
-# HAProxy has one limit for a whole worker (`hard-stop-after`): the longest time of all services. The daemon closes the
-# requests of the others when their time is over.
-
-
 def max_hard_stop_s(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> float:
-    """Return how long an old worker may live."""
+    """Return how long an old worker may live: HAProxy has one limit for all services (`hard-stop-after`)."""
     return max((proxy.hard_stop_after_s, *(_stop_s(proxy, each) for each in services)))
 
 
 def earlier_stops(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> Mapping[str, float]:
-    """Return the time of each service whose requests end before their worker does."""
+    """Return the time of each service whose requests the daemon closes before their old worker ends."""
     services = tuple(services)
     longest = max_hard_stop_s(proxy, services)
     stops = {each.name: _stop_s(proxy, each) for each in services}
@@ -157,10 +147,7 @@ def _stop_s(proxy: ProxySettings, service: ServiceSettings) -> float:
     return (service.hard_stop_after_s or proxy.hard_stop_after_s) + service.wait_for_server_s
 
 
-# Compares old settings with new ones.
-#
-# A change of the keys in `NEEDS_RESTART` takes effect at the next start; that of any other key within a moment.
-
+# A change of these keys takes effect at the next start; that of any other key is applied at once.
 NEEDS_RESTART = frozenset(
     {
         "serf",
@@ -199,7 +186,6 @@ def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:
 
 
 def needs_restart(key: str) -> bool:
-    """Return whether a change of this key takes effect only after a restart."""
     return key in NEEDS_RESTART or key.partition(".")[0] in NEEDS_RESTART
 
 

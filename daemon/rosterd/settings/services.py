@@ -6,15 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
 from rosterd.settings.values import HostName, Port, PositiveSeconds, Seconds, Section, TagName, TagPattern, Word
-
-# Settings of services that decide how much of the traffic each server gets.
-#
-# Types with their limits and descriptions; `sections.ServiceSettings` has the keys, in an order in which each type
-# finds
-# the values that it depends on.
 
 ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
 """The values of the tag `prefer`, unless `tags` has another expression for it."""
@@ -186,6 +180,31 @@ def _check_host(host: str) -> str:
     return host
 
 
+DOT_SEGMENT = re.compile(r"([/\\]|%2f|%5c)(\.|%2e){2}($|[/\\;#]|%2f|%5c|%3b)", re.IGNORECASE)
+"""A `..` segment in any form that a server might resolve. The shipped template has the same expression."""
+
+MAX_ROUTES = 100_000
+"""Maximum of the hosts of one service times its paths."""
+
+
+def _path_prefix(path: str) -> str:
+    if "*" in path:
+        raise ValueError(f"{path!r} has a wildcard: write the prefix alone, such as /api, which also matches /api/v1")
+    if not re.fullmatch(r"/|(/([A-Za-z0-9._~:@+=,-]|%[0-9A-Fa-f]{2})+)+/?", path):
+        raise ValueError(
+            f"{path!r} is not a path prefix: write one such as /api/v1, without a query or //, and percent-encode "
+            "all but letters, digits and ._~:@+=,-"
+        )
+    if DOT_SEGMENT.search(path) or "/./" in f"{path}/":
+        raise ValueError(
+            f"{path!r} has a segment . or .., which clients do not send: write the path that it stands for"
+        )
+    return path.rstrip("/") or "/"
+
+
+PathPrefix = Annotated[str, Field(max_length=255), AfterValidator(_path_prefix)]
+
+
 class CheckSettings(Section):
     """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
 
@@ -231,10 +250,14 @@ class CheckSettings(Section):
 _FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("method", "path", "host", "status")}
 """Which keys of a check have no meaning in a mode."""
 
+_FOREIGN_TO_CANARY = ("hosts", "paths", "wait_for_server_s", "panic_ratio")
+"""With the last two, HAProxy counts a server as usable although none is healthy."""
+
 
 class ServiceSettings(Section):
     """One service: which members serve, and how. Its name is that of the HAProxy backend."""
 
+    # The order matters: a validator sees only the keys above its own.
     name: str = Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", description="Name of the backend")
     mode: Literal["http", "tcp"] = Field(
         "http", description="Protocol: HTTP, on the port that all HTTP services share; or any other protocol over TCP"
@@ -262,9 +285,18 @@ class ServiceSettings(Section):
     )
     hosts: tuple[HostName, ...] = Field(
         (),
-        description="Host names of an HTTP service; the first HTTP service gets all other names. `*.example.org` "
-        "matches every name with that end; a full name takes precedence over wildcards, and a longer wildcard over a "
-        "shorter one",
+        description="Host names of an HTTP service. `*.example.org` matches every name with that end; a full name "
+        "takes precedence over wildcards, and a longer wildcard over a shorter one. Requests that match no route go to "
+        "the service without `hosts` and `paths`, or else to the first HTTP service if it has no `paths`",
+    )
+    paths: tuple[PathPrefix, ...] = Field(
+        (),
+        description="Path prefixes of an HTTP service, on each of its `hosts` or else on any host. `/api` matches /api "
+        "and /api/v1, but not /apiary. The most specific host decides first, then the longest prefix",
+    )
+    strip_path: bool = Field(
+        False,
+        description="Remove the matching prefix of `paths` from each request, and send it in X-Forwarded-Prefix",
     )
     balance: Annotated[Literal["roundrobin", "leastconn", "first", "random"], HeedsWeights] = Field(
         "roundrobin", description="Load-balancing algorithm; only those that accept servers at run time"
@@ -322,7 +354,7 @@ class ServiceSettings(Section):
         le=10_000,
         description="A server whose hold time is over is kept while fewer than this many other servers answer. With 1 "
         "or more, the server of a member that left, or that its tag drains, also keeps its traffic while no other "
-        "server answers",
+        "server answers. The default of a canary is 0",
     )
     max_servers: int = Field(
         1_000,
@@ -331,6 +363,21 @@ class ServiceSettings(Section):
         description="Maximum number of servers of the service. The servers that served first stay, and `rosterd "
         "status` shows how many members are left out. The limit bounds the load of health checks on HAProxy and the "
         "network, however many members join",
+    )
+    canary_of: str | None = Field(
+        None,
+        min_length=1,
+        max_length=64,
+        description="Name of the HTTP service of whose requests this one gets `canary_percent`, as long as it has a "
+        "healthy server. A canary has no `hosts` or `paths` of its own",
+    )
+    canary_percent: float | None = Field(
+        None,
+        ge=0,
+        le=100,
+        validate_default=True,
+        description="Percentage of the requests of `canary_of` that this service gets, in steps of 0.01; 100 is a "
+        "blue/green switch. Required with `canary_of`",
     )
 
     @property
@@ -343,9 +390,19 @@ class ServiceSettings(Section):
         """True if each balancer has weights of its own, besides those of the members' tags."""
         return self.prefer is not None or self.slow_start_s > 0 or self.error_limit > 0
 
+    @property
+    def takes_all_paths(self) -> bool:
+        return not self.paths or "/" in self.paths
+
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves here."""
         return all(tags.get(tag) == value for tag, value in self.match.items())
+
+    @model_validator(mode="before")
+    @classmethod
+    def _let_a_canary_run_empty(cls, given: object) -> object:
+        """A canary's last server need not be kept: its requests return to the main service."""
+        return {"min_servers": 0, **given} if isinstance(given, dict) and given.get("canary_of") else given
 
     @field_validator("match")
     @classmethod
@@ -382,6 +439,47 @@ class ServiceSettings(Section):
         if hosts and info.data.get("mode") == "tcp":
             raise ValueError("are for mode http: nothing else says which host is meant")
         return hosts
+
+    @field_validator("paths")
+    @classmethod
+    def _fit_paths(cls, paths: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
+        if paths and info.data.get("mode") == "tcp":
+            raise ValueError("are for mode http: leave them out")
+        if len(paths) * len(info.data.get("hosts", ())) > MAX_ROUTES:
+            raise ValueError(
+                f"make more than {MAX_ROUTES:,} routes with these hosts: use wildcards or shorter prefixes"
+            )
+        return paths
+
+    @field_validator("strip_path")
+    @classmethod
+    def _fit_strip_path(cls, strips: bool, info: ValidationInfo) -> bool:  # noqa: FBT001  pydantic's signature
+        if strips and info.data.get("paths") == ():
+            raise ValueError('has no prefix to remove: add one, as in paths = ["/api"]')
+        return strips
+
+    @field_validator("canary_of")
+    @classmethod
+    def _fit_canary(cls, main: str | None, info: ValidationInfo) -> str | None:
+        if main and info.data.get("mode") == "tcp":
+            raise ValueError("is for mode http: leave it out")
+        if main and (keys := [key for key in _FOREIGN_TO_CANARY if info.data.get(key)]):
+            raise ValueError(
+                f"a canary gets its requests from {main!r}, and only while it has a healthy server: "
+                f"leave out {' and '.join(keys)}, or set them there"
+            )
+        return main
+
+    @field_validator("canary_percent")
+    @classmethod
+    def _fit_canary_percent(cls, percent: float | None, info: ValidationInfo) -> float | None:
+        if percent is None and info.data.get("canary_of"):
+            raise ValueError("a canary needs one, such as 5")
+        if percent is not None and info.data.get("canary_of", "") is None:
+            raise ValueError('is for a canary: name the service whose requests it shares, as in canary_of = "shop"')
+        if percent and round(percent, 2) != percent:
+            raise ValueError(f"{percent} is finer than steps of 0.01: round it")
+        return percent
 
     @field_validator("wait_for_server_s")
     @classmethod

@@ -95,13 +95,13 @@ class TestMistakes:
             ),
             (
                 "[[services]]\nname = 'a'\n[[services]]\nname = 'b'",
-                "services: b has no hosts, and only the first HTTP service may have none",
+                "services[1]: a and b both take every request: give one of them hosts, paths or canary_of",
             ),
             (
                 "services = [{name = 'a', hosts = ['x']}, {name = 'a', hosts = ['X']}, {name = 'c'}]",
                 (
-                    "services: the name a is given twice; services: the host x is given twice; "
-                    "services: c has no hosts, and only the first HTTP service may have none"
+                    "services: the name a is given twice; services[1].hosts: host x already leads to a: "
+                    "remove it from one place, or give a other hosts or paths"
                 ),
             ),
         ],

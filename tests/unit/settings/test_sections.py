@@ -71,4 +71,9 @@ class TestMistakes:
     def test_wildcard_of_two_services_is_an_error(self, write: Write) -> None:
         """The comparison ignores case."""
         file = write("services = [{name = 'a', hosts = ['*.x.org']}, {name = 'b', hosts = ['*.X.org']}]")
-        assert problems_of(file) == ["services: the host *.x.org is given twice"]
+        assert problems_of(file) == [
+            (
+                "services[1].hosts: host *.x.org already leads to a: "
+                "remove it from one place, or give b other hosts or paths"
+            )
+        ]

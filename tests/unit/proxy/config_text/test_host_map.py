@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.model import HostChange
-from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of, with_hosts
+from rosterd.proxy.config_text.host_map import change_in_words, host_changes, hosts_in, map_of, with_hosts
 from rosterd.settings import ServiceSettings
 
 PATH = "/etc/haproxy.cfg.hosts"
@@ -39,3 +39,25 @@ def test_removed_host_names_come_last_in_the_changes() -> None:
         HostChange("x", "d", PATH, "add"),
         HostChange("x", "a", PATH, "del"),
     ]
+
+
+ROUTED = [
+    ServiceSettings(name="api", hosts=["*.a.org"], paths=["/", "/v:1"], strip_path=True),
+    ServiceSettings(name="new", canary_of="api", canary_percent=0.29),
+]
+
+
+def test_template_that_only_looks_up_hosts_gets_no_other_entries() -> None:
+    assert map_of(with_hosts(TEXT, PATH, ROUTED)) == "a.org:* api\n"
+
+
+def test_route_is_added_after_its_options_and_removed_before_them() -> None:
+    entries = hosts_in(with_hosts(f"{TEXT}# USES.\n", PATH, ROUTED))
+    assert [change_in_words(each) for each in host_changes({}, entries, PATH)][-5:] == [
+        "api strips /v:1",
+        "canary new gets 0.29 %",
+        "new is the canary of api",
+        "host *.a.org leads to api",
+        "host *.a.org with path /v:1 leads to api",
+    ]
+    assert [each.name for each in host_changes(entries, {}, PATH)] == list(entries)[::-1]

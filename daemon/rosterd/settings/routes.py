@@ -1,0 +1,101 @@
+"""Which HTTP service a request reaches, and the conflicts between routes. Pure.
+
+The shipped template makes the same choice in HAProxy, from the map of `host_map`. The most specific host decides
+first, then the longest path prefix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import product
+from typing import NamedTuple
+
+from rosterd.settings.services import DOT_SEGMENT, ServiceSettings
+from rosterd.settings.values import WILDCARD
+
+
+class Route(NamedTuple):
+    """A host name or wildcard and a path prefix without a trailing slash. An empty one matches everything."""
+
+    host: str
+    path: str
+
+    def __str__(self) -> str:
+        parts = (f"{kind} {value}" for kind, value in zip(self._fields, self, strict=True) if value)
+        return " with ".join(parts) or "every other request"
+
+
+DEFAULT = Route("", "")
+
+
+def routes_of(service: ServiceSettings) -> list[Route]:
+    """Return each host of a service with each of its paths. TCP services and canaries have no routes."""
+    if service.mode != "http" or service.canary_of:
+        return []
+    pairs = product(service.hosts or ("",), service.paths or ("/",))
+    return [Route(host.lower(), path.rstrip("/")) for host, path in pairs]
+
+
+def default_service(services: Sequence[ServiceSettings]) -> ServiceSettings | None:
+    """Return the service of requests that match no route; None if they get 404.
+
+    It is the service without hosts and paths, or else the first HTTP service unless `paths` restricts that one.
+    """
+    routed = [each for each in services if each.mode == "http" and not each.canary_of]
+    unrestricted = (each for each in routed if not each.hosts and each.takes_all_paths)
+    return next(unrestricted, None) or next((each for each in routed[:1] if each.takes_all_paths), None)
+
+
+def matching_routes(services: Sequence[ServiceSettings], host: str, path: str) -> list[tuple[Route, ServiceSettings]]:
+    """Return all routes that match a request, the one that wins first. `host` has no port, `path` no query."""
+    labels = host.rstrip(".").lower().split(".")
+    hosts = [".".join(labels), *(WILDCARD + ".".join(labels[begin:]) for begin in range(1, len(labels))), ""]
+    path = "/" if DOT_SEGMENT.search(path) else f"{path}/"
+    owners = {route: each for each in services for route in routes_of(each)}
+    if default := default_service(services):
+        owners[DEFAULT] = default
+    found = (route for route in owners if route.host in hosts and path.startswith(f"{route.path}/"))
+    return [(route, owners[route]) for route in sorted(found, key=lambda at: (hosts.index(at.host), -len(at.path)))]
+
+
+def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:
+    """Yield each route that is given twice and each canary that cannot work, with key and remedy."""
+    owners: dict[Route, str] = {}
+    for number, service in enumerate(services):
+        for route in routes_of(service):
+            if route not in owners:
+                owners[route] = service.name
+            elif route == DEFAULT:
+                yield (
+                    f"services[{number}]: {owners[route]} and {service.name} both take every request: "
+                    "give one of them hosts, paths or canary_of"
+                )
+            else:
+                yield (
+                    f"services[{number}].{'paths' if route.path else 'hosts'}: {route} already leads to "
+                    f"{owners[route]}: remove it from one place, or give {service.name} other hosts or paths"
+                )
+    by_name = {each.name: each for each in services}
+    canaries: dict[str, str] = {}
+    for number, canary in enumerate(services):
+        if canary.canary_of:
+            first = canaries.setdefault(canary.canary_of, canary.name)
+            if problem := _canary_problem(canary, by_name.get(canary.canary_of), first):
+                yield f"services[{number}].canary_of: {problem}"
+
+
+def _canary_problem(canary: ServiceSettings, main: ServiceSettings | None, first_canary: str) -> str:
+    if main is None:
+        return f"there is no service {canary.canary_of}: write the name of an HTTP service"
+    if main.mode != "http" or main.canary_of:
+        return (
+            f"{main.name} is a {'canary' if main.canary_of else 'TCP service'}: name an HTTP service that is no canary"
+        )
+    if first_canary != canary.name:
+        return f"{main.name} already has the canary {first_canary}: remove one of the two"
+    if main.match and main.port == canary.port and main.match.items() < canary.match.items():
+        return (
+            f"every member of {canary.name} also matches {main.name}, and would get more than canary_percent: "
+            f"add a tag to the match of {main.name} that they do not have"
+        )
+    return ""
