@@ -122,6 +122,23 @@ class BackendSections:
 
 
 @dataclass(frozen=True, slots=True)
+class ProxyOptions:
+    """The options of a section that concern its servers, with those inherited from `defaults`."""
+
+    server_defaults: Options = ()
+    """The words of the `default-server` lines, as written."""
+    certain_defaults: Options = ()
+    """The same without the lines under `.if`."""
+    balance: str = ""
+    hash_type: str = ""
+    dynamic_cookie: bool = False
+    check_request: str = ""
+    """Method and path of the HTTP check, such as `GET /health`; empty for any other check."""
+    conditional: str = ""
+    """The keyword of a line under `.if` that affects servers; empty if there is none."""
+
+
+@dataclass(frozen=True, slots=True)
 class ParsedConfig:
     """A configuration text, parsed into parts.
 
@@ -137,6 +154,7 @@ class ParsedConfig:
     template_servers: Mapping[ServerKey, int | None]
     hosts: Mapping[str, str] = field(default_factory=dict)
     backends: BackendSections = field(default_factory=BackendSections)
+    proxies: Mapping[str, ProxyOptions] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -178,15 +196,14 @@ class Desired:
 
     `structure` is a digest of everything that is not a member's server line: two texts with equal digests differ in
     members' servers at most. `written` is the whole configuration, each server with all its options. `contents` is the
-    parsed text; None if only servers are compared. `excerpt` has the sections of the servers that differ from the state
-    before, with only their lines. The `forced` servers take traffic whatever their health checks say.
+    parsed text; None if only servers are compared.
+    The `forced` servers take traffic whatever their health checks say.
     """
 
     structure: str
     backends: tuple[Backend, ...]
     written: str | ServerText
     contents: ParsedConfig | None = None
-    excerpt: str = field(default="", compare=False, repr=False)
     forced: frozenset[ServerKey] = frozenset()
 
     @cached_property

@@ -13,8 +13,7 @@ Sources: HAProxy's configuration manual, "Quoting and escaping", "Conditional bl
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from rosterd.proxy.runtime_api.responses import Recent
@@ -32,11 +31,6 @@ _QUOTED = re.compile(r"""\\(.)|"((?:\\.|[^"\\])*)"|'([^']*)'""")
 _ESCAPED = re.compile(r"\\(.)")
 
 _NESTING = {".if": 1, ".endif": -1}
-_CONDITION = re.compile(r"(?m)^[ \t]*(\.if|\.endif)\b")
-
-_HEADING = re.compile(rf"(?m)^[ \t]*({'|'.join(sorted(SECTIONS))})(?![^\s#])(?:[ \t]+(\S+))?")
-_IS_QUOTED = re.compile(r"(?m)^[ \t]*[\w.-]*[\"'\\]")
-"""A first word with quotes or escapes: it may be that of a section all the same."""
 
 _NUMBERS = re.compile(r"(?:(\d{1,6})-)?(\d{1,6})")
 
@@ -72,11 +66,6 @@ class ConfigLine(NamedTuple):
     is_conditional: bool
 
     @property
-    def is_plain(self) -> bool:
-        """True if the words have no quotes and no escapes."""
-        return self.written is self.words
-
-    @property
     def begins_section(self) -> bool:
         """True for the first line of a section."""
         return self.words[0] in SECTIONS
@@ -95,59 +84,32 @@ def config_lines(text: str) -> Iterator[ConfigLine]:
         yield ConfigLine(number, line, written, words, section, depth > 0)
 
 
-class SectionIndex:
-    """Finds the sections of a few services among a thousand, with one pass over the configuration for all queries."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-        self._shared: list[tuple[int, int]] = []
-        self._named: dict[str, list[tuple[int, int]]] = {}
-        found = [] if _IS_QUOTED.search(text) else list(_HEADING.finditer(text))
-        begins = [0, *(each.start() for each in found[1:]), len(text)]
-        for each, span in zip(found, pairwise(begins), strict=False):
-            keyword, name = each.groups()
-            if sum(map(_NESTING.__getitem__, _CONDITION.findall(text, *span))) != 0:
-                self._named.clear()  # the condition holds for later sections too
-                return
-            if keyword == "defaults":
-                self._shared.append(span)
-            elif keyword in ("backend", "listen"):
-                self._named.setdefault(name, []).append(span)
-
-    def excerpt(self, services: Collection[str]) -> str:
-        """Return these services' sections and all `defaults`; the whole text where that is not clear at a glance."""
-        if any(name not in self._named for name in services):
-            return self._text
-        spans = sorted((*self._shared, *(span for name in services for span in self._named[name])))
-        return "".join(self._text[begin:end] for begin, end in spans)
-
-
-def sections_for(text: str, services: Collection[str]) -> str:
-    return SectionIndex(text).excerpt(services)
-
-
 def template_numbers(text: str) -> range:
     """Return the numbers of a `server-template`: 1 to N for `N`, LOW to HIGH for `LOW-HIGH`, ends included."""
     found = _NUMBERS.fullmatch(text)
     return range(int(found[1] or 1), int(found[2]) + 1) if found else range(0)
 
 
-def _split(line: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the words as they are written and as HAProxy reads them; the same tuple where that is the same."""
+def split_words(line: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the words as they are written and as HAProxy reads them."""
     if not _QUOTING.search(line):
         written = tuple(line.partition("#")[0].split())
         return written, written
     found = _WORD.findall(line)
     comment = next((number for number, word in enumerate(found) if word.startswith("#")), len(found))
     written = tuple(found[:comment])
-    words = tuple(_QUOTED.sub(_unquoted, word) for word in written)
-    return written, written if words == written else words
+    words = tuple(map(unquoted, written))
+    return written, words
 
 
-_KNOWN = Recent(_split)
+_KNOWN = Recent(split_words)
 
 
-def _unquoted(found: re.Match[str]) -> str:
+def unquoted(word: str) -> str:
+    return _QUOTED.sub(_inside_quotes, word)
+
+
+def _inside_quotes(found: re.Match[str]) -> str:
     escaped, double, single = found.groups()
     if double is not None:
         return _ESCAPED.sub(r"\1", double)

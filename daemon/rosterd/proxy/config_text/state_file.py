@@ -3,14 +3,78 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
 from ipaddress import ip_address
-from itertools import groupby
+from itertools import groupby, pairwise
 
-from rosterd.model import Address, AdminState, RunningServer, ServerKey
-from rosterd.proxy.config_text.parser import CheckedServer, checked_servers
+from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
+from rosterd.proxy.config_text.lines import template_numbers, unquoted
+from rosterd.proxy.config_text.parser import lines_with_options
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
+
+_AGENT_CHECK = "agent-check"
+_CHECKS = frozenset({"check", _AGENT_CHECK})
+_FALL_1 = "fall 1"
+"""Option and value. HAProxy has no state `stopping` for such a server: it would begin as down."""
+
+_STARTS = frozenset({_AGENT_CHECK, "init-state", "disabled", "track", _FALL_1})
+"""With one of these options, something else than the first health check decides how a server starts."""
+
+_ENDED_BY = {"no-check": "check", "no-agent-check": _AGENT_CHECK, "enabled": "disabled"}
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedServer:
+    """A server with a check of its own, `agent-check` included: its endpoint, and whether it has an agent check.
+
+    `starts_up` is true if a new worker sends it requests until a health check has failed, `is_out` if a new worker
+    sends it none by its line.
+    """
+
+    endpoint: str
+    has_agent: bool
+    starts_up: bool = False
+    is_out: bool = False
+
+
+def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
+    """Return all servers with a check of their own, static ones and those of `server-template` lines included."""
+    found: dict[ServerKey, CheckedServer] = {}
+    for line, proxy in lines_with_options(text):
+        match line.words if line.section.has_servers else ():
+            case ["server", name, endpoint, *options]:
+                names = [name]
+            case ["server-template", prefix, numbers, endpoint, *options]:
+                names = [f"{prefix}{number}" for number in template_numbers(numbers)]
+            case _:
+                continue
+        checks = _checks(_default_checks(proxy.server_defaults), options)
+        if not _CHECKS.isdisjoint(checks):
+            is_out = "disabled" in checks or ("weight", "0") in pairwise(options)
+            server = CheckedServer(endpoint, _AGENT_CHECK in checks, _STARTS.isdisjoint(checks), is_out)
+            found.update(((line.section.name, name), server) for name in names)
+    return found
+
+
+@lru_cache(maxsize=1)  # the servers of a section follow each other
+def _default_checks(defaults: Options) -> frozenset[str]:
+    return _checks(frozenset(), [unquoted(word) for word in defaults])
+
+
+def _checks(before: frozenset[str], words: Sequence[str]) -> frozenset[str]:
+    """Return which options that concern checks and the start hold after these words."""
+    now = before
+    for word, value in pairwise((*words, "")):
+        if word == "fall":
+            now = now | {_FALL_1} if value == "1" else now - {_FALL_1}
+        elif word in _CHECKS or word in _STARTS:
+            now |= {word}
+        elif word in _ENDED_BY:
+            now -= {_ENDED_BY[word]}
+    return now
+
 
 # Servers that are new with a reload wait for their first health check, like those that are added at run time.
 #

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from rosterd.proxy.config_text.lines import ConfigSection, config_lines, sections_for, template_numbers
-from rosterd.proxy.config_text.parser import ServerLines, read_contents
+from rosterd.proxy.config_text.lines import ConfigSection, config_lines, template_numbers
+from rosterd.proxy.config_text.parser import read_contents
 
 
 @pytest.mark.parametrize(
@@ -33,7 +31,6 @@ def test_line_is_split_into_the_words_that_haproxy_reads(
     assert list(found.written) == written
     expected = written if words is None else [word or kept for word, kept in zip(words, written, strict=True)]
     assert list(found.words) == expected
-    assert found.is_plain is (written == expected)
 
 
 def test_each_line_has_its_section_condition_and_number() -> None:
@@ -100,36 +97,3 @@ def test_quoted_names_are_read_like_plain_names() -> None:
     """HAProxy ignores quotes around the name of a section, a keyword or a server."""
     contents = read_contents(QUOTED, {"nodes": {"web1"}})
     assert list(contents.options) == [("nodes", "web1")]
-    assert ServerLines(QUOTED, "2.6.12").addition("nodes", "web1").obstacle == "its line has quotes or escapes"
-
-
-FIRST_WORDS = (
-    "global",
-    "defaults",
-    "defaults a",
-    "frontend nodes",
-    "backend nodes",
-    "backend nodes from a",
-    "listen b",
-)
-OTHER_LINES = (
-    "server web 10.0.0.1:80 check",
-    "default-server backup",
-    "balance source",
-    ".if x",
-    ".endif",
-    '"backend" b',
-)
-
-
-@given(st.lists(st.sampled_from((*FIRST_WORDS, *OTHER_LINES, *OTHER_LINES)), max_size=12))
-def test_part_of_a_text_is_enough_to_add_a_server(lines: list[str]) -> None:
-    text = "\n ".join(("global", *lines))
-    read_whole = ServerLines(f'{text}\nfrontend last\n "quoted"', "2.6")
-    assert ServerLines(text, "2.6").addition("nodes", "web") == read_whole.addition("nodes", "web")
-
-
-def test_part_for_a_service_leaves_out_the_other_sections() -> None:
-    text = "global\n.if x\n a\n.endif\ndefaults\n b\nfrontend f\n c\nbackend nodes # d\n e\nbackend other\n f"
-    assert sections_for(text, ["nodes"]) == "defaults\n b\nbackend nodes # d\n e\n"
-    assert sections_for(text, ["nodes", "absent"]) == text

@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.proxy.config_text.parser import Addition, ServerLines
+from rosterd.proxy.config_text.add_server import Addition
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
+from tests.support.desired import addition_in
 
 DEFAULTS = ("pool-max-conn", "-1", "pool-purge-delay", "5s")
 """Options that each command adds, because HAProxy's defaults at run time differ from those in the file."""
@@ -16,7 +17,7 @@ DEFAULTS = ("pool-max-conn", "-1", "pool-purge-delay", "5s")
 def addition(*lines: str, version: str = "2.6.12", before: str = "") -> Addition:
     """Return how the server `web` of a backend with these lines is added."""
     text = f"{before}\nbackend nodes\n" + "".join(f"    {line}\n" for line in lines)
-    return ServerLines(text, version).addition("nodes", "web")
+    return addition_in(text, version)
 
 
 class TestOptions:
@@ -56,7 +57,7 @@ class TestOptions:
     def test_quotes_in_default_server_are_an_obstacle(self) -> None:
         """HAProxy reads quotes in a command differently than in the file."""
         found = addition('default-server check sni "str(a)"', "server web 10.0.0.1:80")
-        assert found.obstacle == "its default-server line has quotes or escapes"
+        assert found.obstacle == "its options have quotes or escapes"
 
     def test_options_of_name_resolution_are_left_out_for_an_address(self) -> None:
         """No HAProxy version accepts these options at run time, and they have no effect on an address."""
@@ -81,7 +82,7 @@ class TestOptions:
         before = "defaults one\n default-server check\ndefaults two\n default-server backup\n"
         assert addition("server web 10.0.0.1:80", before=before).options == ("backup", *DEFAULTS)
         text = f"{before}backend nodes from one\n server web 10.0.0.1:80\n"
-        assert ServerLines(text, "2.6").addition("nodes", "web").options == ("check", *DEFAULTS)
+        assert addition_in(text, "2.6").options == ("check", *DEFAULTS)
 
     def test_defaults_section_inherits_from_the_section_it_names(self) -> None:
         """This holds for `defaults` sections with and without a name."""
@@ -89,7 +90,7 @@ class TestOptions:
         two = addition("server web 10.0.0.1:80", before=f"{one}defaults from one\n balance roundrobin\n")
         assert two == Addition(("check", *DEFAULTS), "")
         text = f"{one}defaults two from one\ndefaults\nbackend nodes from two\n server web 10.0.0.1:80\n"
-        assert "static-rr" in ServerLines(text, "2.6").addition("nodes", "web").obstacle
+        assert "static-rr" in addition_in(text, "2.6").obstacle
 
     def test_default_server_applies_to_the_servers_below_it(self) -> None:
         """HAProxy reads the lines in their order."""
@@ -99,7 +100,7 @@ class TestOptions:
         """Each section has its own `default-server` lines."""
         after = "frontend other\n default-server backup\nbackend more\n server web 10.0.0.2:80 backup\n"
         text = f"backend nodes\n server web 10.0.0.1:80 check\n{after}"
-        assert ServerLines(text, "2.6").addition("nodes", "web").options == ("check", *DEFAULTS)
+        assert addition_in(text, "2.6").options == ("check", *DEFAULTS)
 
     def test_observe_has_the_same_effect_as_in_the_file(self) -> None:
         """The command names the error limit and the reaction that the file implies, unless the line sets its own."""
@@ -120,8 +121,8 @@ class TestObstacles:
             ("namespace blue", "this HAProxy does not take 'namespace' at run time"),
             ("no-check", "this HAProxy does not take 'no-check' at run time"),
             ("track other/web", "HAProxy lets no server track one that was added at run time"),
-            ('sni "str(a b)"', "its line has quotes or escapes"),
-            ("track a\\ b", "its line has quotes or escapes"),
+            ('sni "str(a b)"', "its options have quotes or escapes"),
+            ("track a\\ b", "its options have quotes or escapes"),
             ("proto h2;quit", "'h2;quit' cannot be part of a command"),
             ("agent-send <<", "'<<' cannot be part of a command"),
             ("check " * 52, f"its line has 56 options, and HAProxy takes {MAX_OPTIONS} at run time"),
@@ -136,9 +137,9 @@ class TestObstacles:
 
     def test_server_without_a_line_cannot_be_added(self) -> None:
         """The same holds for a service that is not in the text."""
-        lines = ServerLines("backend nodes\n server other 10.0.0.1:80\n server short\n", "2.6.12")
+        lines = "backend nodes\n server other 10.0.0.1:80\n server short\n"
         for service, name in (("nodes", "web"), ("nodes", "short"), ("absent", "other")):
-            assert lines.addition(service, name) == Addition((), "the text has no such server line")
+            assert addition_in(lines, "2.6", service, name) == Addition((), "the configuration has no such server line")
 
     def test_option_that_a_newer_haproxy_accepts_is_no_obstacle_there(self) -> None:
         """HAProxy accepts `cookie` at run time since 2.8."""
@@ -220,4 +221,4 @@ WORDS = (
 def test_any_text_can_be_read(words: list[str], text: str) -> None:
     """A template may produce any text."""
     for source in (text, "\n".join(words), " ".join(words)):
-        ServerLines(source, "2.6").addition("nodes", "web")
+        addition_in(source, "2.6")

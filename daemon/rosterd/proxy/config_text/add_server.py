@@ -1,0 +1,118 @@
+"""The options of a parsed server line for HAProxy's `add server`, or why only a reload can add the server.
+
+`add server` inherits nothing from `default-server` and has other defaults than the file, so the command must name every
+option. It gets only words that mean the same on the runtime socket as in the file. Differences between versions of
+HAProxy are in `runtime_api/master.py`, the limits of a command in `runtime_api/actions.py`.
+
+Sources: HAProxy's configuration manual, "Server and default-server options", and management guide, "add server".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import pairwise
+
+from rosterd.model import Options, ParsedConfig, ProxyOptions
+from rosterd.proxy.config_text.lines import unquoted
+from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
+from rosterd.proxy.runtime_api.master import DEFAULTS_SINCE, DYNAMIC_COOKIE_SINCE, is_refused_by_add_server, version_of
+
+_DNS_OPTIONS = frozenset({"init-addr", "resolvers", "resolve-prefer", "resolve-net", "resolve-opts"})
+"""Options with a value for the resolution of a host name. A member's server has a literal address, so they have no
+effect, and no version accepts them at run time."""
+
+_DEFAULTS = {"pool-max-conn": "-1", "pool-purge-delay": "5s"}
+"""Options whose default differs between command and file: without them, HAProxy 2.6 keeps no idle connection to a
+server that was added at run time, and each request opens a new one."""
+
+_DEFAULTS_OF_OBSERVE = {"error-limit": "10", "on-error": "fail-check"}
+"""The defaults of `observe` in a file. Without them, one error marks a server down that was added to HAProxy 2.6 at run
+time."""
+
+_NO_IMPLIED_CHECK_SSL = frozenset({"check-ssl", "no-check-ssl", "no-ssl", "port", "addr"})
+"""With one of these options, the health checks of a TLS server do not use TLS merely because the server does."""
+
+_DYNAMIC_BALANCE = frozenset({"roundrobin", "leastconn", "first", "random"})
+_STATIC_BALANCE = frozenset({"static-rr"})
+
+
+@dataclass(frozen=True, slots=True)
+class Addition:
+    """The options of a server for `add server`; `obstacle` says why it cannot be added at run time, or is empty."""
+
+    options: tuple[str, ...]
+    obstacle: str
+
+
+def addition(config: ParsedConfig | None, service: str, server: str, version: str) -> Addition:
+    """Return how to add a member's server; `version` is as HAProxy reports it (`2.6.12-1+deb12u4`)."""
+    if config is None or (options := config.options.get((service, server))) is None:
+        return Addition((), "the configuration has no such server line")
+    found = _addition(config.proxies[service], options, version)
+    if any(word == "track" and value.endswith(f"/{server}") for word, value in pairwise(found.options)):
+        # The same member's server in the other service has just been added too.
+        return Addition(found.options, "HAProxy lets no server track one that was added at run time")
+    return found
+
+
+@lru_cache(maxsize=100)  # hundreds of servers with the same options may join at once
+def _addition(proxy: ProxyOptions, written: Options, version_text: str) -> Addition:
+    version = version_of(version_text)
+    if proxy.conditional:
+        return Addition((), f"a '{proxy.conditional}' line of its backend stands under .if")
+    if obstacle := _balance_obstacle(proxy):
+        return Addition((), obstacle)
+    if proxy.dynamic_cookie and version < DYNAMIC_COOKIE_SINCE:
+        return Addition((), "this HAProxy gives no dynamic cookie to a server that is added at run time")
+    if any(word != unquoted(word) for word in written):
+        return Addition((), "its options have quotes or escapes")
+    words = list(_effective(written, version))
+    options = (*words, *_implied(words))
+    return Addition(options, _option_obstacle(options, version))
+
+
+def _effective(words: Iterable[str], version: tuple[int, int]) -> Iterator[str]:
+    """Leave out the options that would have no effect in the command, and that HAProxy refuses there."""
+    rest = iter(words)
+    for word in rest:
+        if word in _DNS_OPTIONS:
+            next(rest, None)
+        elif word not in DEFAULTS_SINCE or version < DEFAULTS_SINCE[word]:
+            yield word
+
+
+def _implied(words: Sequence[str]) -> Iterator[str]:
+    """Yield the options that are defaults in the file, and not in a command."""
+    for option, value in _DEFAULTS.items():
+        if option not in words:
+            yield from (option, value)
+    for option, value in _DEFAULTS_OF_OBSERVE.items() if "observe" in words else ():
+        if option not in words:
+            yield from (option, value)
+    # HAProxy 2.6 uses no TLS for the checks of a server that was added at run time, although the server requires TLS.
+    if "ssl" in words and "check" in words and _NO_IMPLIED_CHECK_SSL.isdisjoint(words):
+        yield "check-ssl"
+
+
+def _option_obstacle(options: Sequence[str], version: tuple[int, int]) -> str:
+    if len(options) > MAX_OPTIONS:
+        return f"its line has {len(options)} options, and HAProxy takes {MAX_OPTIONS} at run time"
+    for word in options:
+        if is_refused_by_add_server(word, version):
+            return f"this HAProxy does not take '{word}' at run time"
+        if not is_word(word):
+            return f"{word!r} cannot be part of a command"
+    return ""
+
+
+def _balance_obstacle(proxy: ProxyOptions) -> str:
+    algorithm = proxy.balance.partition("(")[0]
+    if not algorithm or algorithm in _DYNAMIC_BALANCE:
+        return ""
+    if algorithm in _STATIC_BALANCE:
+        return f"'balance {algorithm}' takes no servers at run time"
+    if proxy.hash_type != "consistent":
+        return f"'balance {algorithm}' takes servers at run time only with 'hash-type consistent'"
+    return ""
