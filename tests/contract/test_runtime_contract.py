@@ -26,7 +26,6 @@ from rosterd.model import (
     AdminState,
     Backend,
     CutSessions,
-    Desired,
     EnableChecks,
     IgnoreChecks,
     Nothing,
@@ -38,7 +37,6 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.proxy.config_text.parser import ServerLines
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected, Result, is_word, lines_of
 from rosterd.proxy.runtime_api.master import version_of
 from rosterd.proxy.runtime_api.worker import PartialQuery, observation_of
@@ -49,6 +47,7 @@ from rosterd.settings import ProxySettings, ServiceSettings
 from tests.contract.subjects import KINDS, Subject, simulated, socket_of, subject
 from tests.support.balancer import TEMPLATE
 from tests.support.certificate import Certificate
+from tests.support.desired import addition_in, parsed_desired
 from tests.support.haproxy_fake import HAProxyFake, Mood
 from tests.support.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
 from tests.support.loopback import free_address
@@ -316,7 +315,7 @@ async def test_addition_that_is_cut_short_is_completed(checking: Subject, web: W
     """This holds after each line. The state is not taken as manual, and no request comes before the first check."""
     server = server_at(web.address, web.port)
     line = f"    server web {web.address}:{web.port} id 7 check inter 1s\n"
-    wanted = Desired("first", (Backend("nodes", (server,)),), f"backend nodes\n{line}")
+    wanted = parsed_desired("first", (Backend("nodes", (server,)),), f"backend nodes\n{line}")
     lines = lines_of(AddServer("nodes", server, CHECK))
     assert len(lines) == 6
     for one in lines[:cut]:
@@ -492,7 +491,7 @@ class TestSameAsInTheFile:
             await until_checked(haproxy)
             from_file = self.rows(haproxy)
             version = (await observe(runtime_of(haproxy))).version
-            addition = ServerLines(text, version).addition("nodes", "web")
+            addition = addition_in(text, version)
             assert addition.obstacle == ""
             gone: list[Action] = [SetState("nodes", "web", AdminState.MAINT), RemoveServer("nodes", "web")]
             assert await results_of(haproxy, *gone) == [Done(), Done()]
@@ -512,7 +511,7 @@ class TestSameAsInTheFile:
         with running_haproxy(tmp_path, f"server web {webs[0].address}:{webs[0].port} id 7") as haproxy:
             text = haproxy.text("first", f"server added {webs[1].address}:{webs[1].port} id 8")
             version = (await observe(runtime_of(haproxy))).version
-            options = ServerLines(text, version).addition("nodes", "added").options
+            options = addition_in(text, version, name="added").options
             server = replace(server_at(webs[1].address, webs[1].port, "added"), id=8)
             added = await results_of(haproxy, AddServer("nodes", server, options), SetWeight("nodes", "added", 1))
             assert added == [Done(), Done()]
@@ -547,7 +546,7 @@ class TestSameAsInTheFile:
             await eventually(partial(is_up, haproxy, "web"))
             text = haproxy.text("first", *lines, f"server added {address}:{port} id 8")
             version = (await observe(runtime_of(haproxy))).version
-            options = ServerLines(text, version).addition("nodes", "added").options
+            options = addition_in(text, version, name="added").options
             server = replace(server_at(address, port, "added"), id=8)
             assert await results_of(haproxy, AddServer("nodes", server, options)) == [Done()]
             await eventually(partial(is_up, haproxy, "added"))
@@ -572,7 +571,7 @@ class TestSameAsInTheFile:
         first, second = lines[0].format(7), lines[1].format(8)
         with running_haproxy(tmp_path, "retries 0", first) as haproxy:
             version = (await observe(runtime_of(haproxy))).version
-            options = ServerLines(haproxy.text("first", second), version).addition("nodes", "added").options
+            options = addition_in(haproxy.text("first", second), version, name="added").options
             server = replace(server_at(webs[1].address, webs[1].port, "added"), id=8)
             assert await results_of(haproxy, AddServer("nodes", server, options)) == [Done()]
             await eventually(partial(is_up, haproxy, "added"))

@@ -21,7 +21,7 @@ from rosterd.members.table import EMPTY, advance
 from rosterd.members.validation import parse_member
 from rosterd.model import Member, MemberRecord, RemoveServer
 from rosterd.policy import PolicyInput, decide
-from rosterd.proxy.config_text.parser import ServerLines, frame_changes, read_contents
+from rosterd.proxy.config_text.parser import frame_changes, read_contents
 from rosterd.proxy.config_text.start_requirements import read_needs
 from rosterd.proxy.runtime_api import master
 from rosterd.proxy.runtime_api import master as messages
@@ -33,6 +33,7 @@ from serf_rpc.protocol import Wire
 from serf_rpc.requests import Reading
 from serf_rpc.rhythm import Rhythm
 from serf_rpc.session import Session
+from tests.support.desired import addition_in
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 SERVICES = (ServiceSettings(name="nodes"), ServiceSettings(name="api", match={"role": "api"}, hosts=("api.example",)))
@@ -88,7 +89,7 @@ def answers(data: bytes) -> None:
 def server_lines(data: bytes) -> None:
     """Read the text as a rendered configuration, since a template may contain anything."""
     text = data.decode("utf-8", "replace")
-    ServerLines(text, "2.6.12").addition("nodes", "web-1")
+    addition_in(text, "2.6.12", name="web-1")
     read_needs(text, "balancer")
     one, other = (read_contents(each, {"nodes": {"web-1"}}) for each in (text, text[: len(text) // 2]))
     assert bool(frame_changes(one, other)) is (one.frame != other.frame)

@@ -26,6 +26,7 @@ from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.settings import PolicySettings, ProxySettings, ServiceSettings
+from tests.support.desired import parsed_desired
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.rendering import compile_template, render
 
@@ -167,7 +168,7 @@ async def test_running_haproxy_has_only_the_decided_servers(tmp_path: Path) -> N
         socket = HAProxySocket(haproxy.runtime_socket, deadline_s=5.0)
         for seed in seeds()[:10]:
             backends, _ = decided(seed, AT_RUN_TIME)
-            desired = Desired("0123456789abcdef", backends, text_of(haproxy, backends))
+            desired = parsed_desired("0123456789abcdef", backends, text_of(haproxy, backends))
             await converge(socket, desired)
             running = await observe(socket)
             have = {(service, name) for service, servers in running.backends.items() for name in servers}

@@ -10,8 +10,8 @@ import re
 import signal
 import socket
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from operator import attrgetter
 from typing import Any, Protocol
@@ -32,10 +32,10 @@ from rosterd.config.template_types import (
 )
 from rosterd.config.template_variables import SAMPLES, finished, with_servers
 from rosterd.errors import RenderFailed, TemplateError
-from rosterd.model import Backend, Desired, ParsedConfig, ServerText
+from rosterd.model import Backend, Desired, Options, ParsedConfig, ServerText
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.proxy.config_text.lines import sections_for
-from rosterd.proxy.config_text.parser import read_contents
+from rosterd.proxy.config_text.lines import split_words
+from rosterd.proxy.config_text.parser import server_options
 from rosterd.settings import Settings
 from rosterd.system.event_loop import apart
 
@@ -250,9 +250,6 @@ def _pickled(request: object) -> bytes:
 # service gets its first server, loses its last one, or gets another check interval, and each line when its server
 # changes. Any other template is rendered whole for each change.
 
-MAX_SECTIONS = 100
-"""Services whose sections are remembered: finding them among a thousand takes longer than a change."""
-
 _PLACE = re.compile(rf"(?m)^server {PLACEHOLDER} (\S+)\n")
 
 
@@ -339,13 +336,13 @@ class _Frame:
 
     blueprint: ConfigRevision
     shape: Sequence[tuple[bool, int]]
-    text: str
     contents: ParsedConfig
     without_lines: ServerText
     variables: Variables
     """Without servers."""
     nonempty: frozenset[str]
-    _sections: dict[str, str] = field(default_factory=dict)
+    server_defaults: Mapping[str, Options]
+    """The `default-server` options at each placeholder."""
 
     @classmethod
     def of(cls, blueprint: ConfigRevision, backends: tuple[Backend, ...], text: str) -> _Frame | None:
@@ -362,23 +359,14 @@ class _Frame:
         without_lines = ServerText(tuple(parts[::2]), dict.fromkeys(parts[1::2], ()))
         variables = blueprint.variables(replace(each, servers=()) for each in backends)
         contents = replace(whole.contents, options={})
-        return cls(blueprint, _shape(backends), whole.text, contents, without_lines, variables, _nonempty(backends))
+        defaults = {service: options for (service, _), options in whole.contents.options.items()}
+        return cls(blueprint, _shape(backends), contents, without_lines, variables, _nonempty(backends), defaults)
 
     def views(self, backends: Sequence[Backend]) -> tuple[ServiceView, ...]:
         """Return these services as the template sees them."""
         without, names = self.blueprint.without_servers, {each.service for each in backends}
         some = tuple(each for each in without.services if each.name in names)
         return with_servers(replace(without, services=some), backends).services
-
-    def _sections_for(self, services: Collection[str]) -> str:
-        if len(services) != 1:
-            return sections_for(self.text, services)
-        (service,) = services
-        if service not in self._sections:
-            if len(self._sections) >= MAX_SECTIONS:
-                self._sections.clear()
-            self._sections[service] = sections_for(self.text, services)
-        return self._sections[service]
 
     def fits(self, blueprint: ConfigRevision, backends: Iterable[Backend]) -> bool:
         is_same = self.blueprint is blueprint or self.blueprint == blueprint
@@ -395,12 +383,15 @@ class _Frame:
             if (service := change.new.service) in following:
                 fresh[service] = {server.name: next(rest) for server in change.wanted.servers}
                 following[service] = change.applied(following[service], fresh[service])
-        sections = self._sections_for(fresh) if any(fresh.values()) else ""
-        excerpt = _PLACE.sub(lambda place: "".join(fresh.get(place[1], {}).values()), sections)
+        options = {
+            (service, name): server_options(self.server_defaults[service], split_words(line)[0])
+            for service, by_name in fresh.items()
+            for name, line in by_name.items()
+        }
         gone = [(change.new.service, name) for change in changes for name in change.gone]
         known = last.contents.options if last and last.contents else {}
-        contents = replace(self.contents, options=with_changes(known, read_contents(excerpt, fresh).options, gone))
-        found = Desired(structure, backends, replace(text, lines=following), contents, excerpt if last else "")
+        contents = replace(self.contents, options=with_changes(known, options, gone))
+        found = Desired(structure, backends, replace(text, lines=following), contents)
         vars(found)["omitted"] = ()  # each server has a line; finding that out would look at all of them
         return found
 

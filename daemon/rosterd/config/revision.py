@@ -21,11 +21,11 @@ from rosterd.config.template_variables import (
 )
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN, Table, balancers_of
-from rosterd.model import Address, Backend, Balancers, Desired, Endpoint
+from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ParsedConfig
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.proxy.config_text.parser import check_requests, frame_digest, read_contents, with_factors
+from rosterd.proxy.config_text.parser import frame_digest, read_contents, with_factors
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
 
@@ -79,15 +79,17 @@ class ConfigRevision:
         """
         trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.services
         structure = structure_digest(template, trial)
+        empty = read_contents(trial.empty, _names(in_each_service(services, ())))
+        sampled = read_contents(trial.sampled, _names(in_each_service(services, SAMPLES)))
         return cls(
             settings,
             template,
             structure,
             binds=frozenset(settings.binds()),
-            template_servers=_template_servers(settings, trial),
-            tracked_services=_tracked_services(settings, trial),
+            template_servers=_template_servers(settings, empty, sampled),
+            tracked_services=_tracked_services(settings, sampled),
             services=tuple(effective_service(each, settings.proxy) for each in services),
-            check_requests=_check_requests(services, trial),
+            check_requests=_check_requests(services, sampled),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
             without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
             ports=Ports(services),
@@ -149,8 +151,8 @@ def template_servers_in(*blueprints: ConfigRevision) -> dict[str, dict[str, int 
     return found
 
 
-def _check_requests(services: Iterable[ServiceSettings], trial: Trial) -> Mapping[str, str]:
-    found = check_requests(trial.sampled)
+def _check_requests(services: Iterable[ServiceSettings], sampled: ParsedConfig) -> Mapping[str, str]:
+    found = {name: proxy.check_request for name, proxy in sampled.proxies.items() if proxy.check_request}
     elsewhere = (each for each in services if each.check.port)
     return {
         **found,
@@ -158,28 +160,25 @@ def _check_requests(services: Iterable[ServiceSettings], trial: Trial) -> Mappin
     }
 
 
-def _template_servers(settings: Settings, trial: Trial) -> TemplateServers:
+def _template_servers(settings: Settings, *parsed: ParsedConfig) -> TemplateServers:
     """Return the servers that the text has without members, or beside the sample servers: no member is behind them."""
     found: dict[str, dict[str, int | None]] = {service.name: {} for service in settings.services}
-    for servers, text in ((), trial.empty), (SAMPLES, trial.sampled):
-        contents = read_contents(text, _names(in_each_service(settings.services, servers)))
+    for contents in parsed:
         for (service, name), number in contents.template_servers.items():
             found[service].setdefault(name, number)
     return found
 
 
-def _tracked_services(settings: Settings, trial: Trial) -> Mapping[str, str]:
+def _tracked_services(settings: Settings, sampled: ParsedConfig) -> Mapping[str, str]:
     """Return the services in which a member's server tracks the same member's server in another service."""
-    if "track" not in trial.sampled:
-        return {}
-    backends = in_each_service(settings.services, SAMPLES)
+    names = {service.name for service in settings.services}
     found: dict[str, str] = {}
-    for (service, name), options in read_contents(trial.sampled, _names(backends)).options.items():
+    for (service, name), options in sampled.options.items():
         for word, value in pairwise(options):
             tracked, _, server = value.partition("/")
             if word == "track" and server == name and tracked != service:
                 found[service] = tracked
-    return {service: tracked for service, tracked in found.items() if any(tracked == each.service for each in backends)}
+    return {service: tracked for service, tracked in found.items() if tracked in names}
 
 
 def _names(backends: Iterable[Backend]) -> Mapping[str, frozenset[str]]:

@@ -24,8 +24,7 @@ from rosterd.config.template import Template
 from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
 from rosterd.proxy.config_text.diagnostics import template_line
-from rosterd.proxy.config_text.lines import config_lines
-from rosterd.proxy.config_text.parser import ServerDefaults
+from rosterd.proxy.config_text.parser import lines_with_options
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 from rosterd.settings.routes import default_service
 
@@ -281,15 +280,11 @@ def _place(line: str, template: Template) -> str:
 
 
 def _read(text: str) -> _Text:
-    found, defaults = _Text(), ServerDefaults()
-    for line in config_lines(text):
+    found = _Text()
+    for line, proxy in lines_with_options(text):
         section, words = line.section, tuple(line.words)
-        if line.begins_section:
-            defaults.enter(section)
-        elif words[0] == "default-server" and not line.is_conditional:
-            defaults.add(line)
-        elif words[0] == "server":
-            words = (*words[:3], *defaults.words, *words[3:])
+        if words[0] == "server":
+            words = (*words[:3], *proxy.certain_defaults, *words[3:])
         server_or_socket = _Line(line.number, line.text, words, line.is_conditional) if len(words) > 2 else None
         if line.begins_section:
             if section.has_servers:

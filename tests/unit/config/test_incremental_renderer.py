@@ -11,7 +11,6 @@ from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
-from rosterd.proxy.config_text.parser import ServerLines
 from rosterd.settings import ServiceSettings, Settings
 from tests.fixtures.render.record import TREE
 from tests.support.rendering import WHOLE_TEMPLATE, InProcessRenderer, blueprint_of, compile_template
@@ -115,11 +114,7 @@ async def test_change_renders_only_the_lines_of_its_servers():
     desired = await incremental.desired(made, (joined, tcp))
     await incremental.desired(made, (joined.with_servers({}, ["web-003"]), tcp))
     assert renderer.lines == [51, 1]
-    in_excerpt, in_text = (
-        ServerLines(text, "2.6.12").addition("nodes", "web-077") for text in (desired.excerpt, desired.text)
-    )
-    assert in_excerpt == in_text
-    assert "check" in in_excerpt.options
+    assert "check" in desired.contents.options["nodes", "web-077"]
 
 
 async def test_error_for_one_server_names_its_line_and_does_not_end_the_separation():

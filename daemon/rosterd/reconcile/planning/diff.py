@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 
 from rosterd.model import (
     Action,
@@ -35,7 +34,7 @@ from rosterd.model import (
     SetWeight,
     Wait,
 )
-from rosterd.proxy.config_text.parser import Addition, ServerLines
+from rosterd.proxy.config_text import add_server
 from rosterd.reconcile.health import DirtySet
 
 # The next step from the servers that HAProxy runs to those that are desired, by its runtime API.
@@ -151,19 +150,6 @@ class RuntimeStep:
                 else:
                     self._remove_step(backend.service, found[name])
 
-    @cached_property
-    def _lines(self) -> ServerLines:
-        return ServerLines(self._desired.text, self._running.version)
-
-    @cached_property
-    def _changed_lines(self) -> ServerLines:
-        return ServerLines(self._desired.excerpt, self._running.version)
-
-    def _addition(self, service: str, name: str) -> Addition:
-        """Return how to add a server; the text that has it among few others is read faster than the whole one."""
-        addition = self._changed_lines.addition(service, name)
-        return self._lines.addition(service, name) if addition.obstacle else addition
-
     # --- servers to add or to update ----------------------------------------------------------------------------
 
     def _add_new(self, backend: Backend, found: Mapping[str, RunningServer], new: Sequence[Server]) -> None:
@@ -180,7 +166,7 @@ class RuntimeStep:
             self._add(backend.service, server)
 
     def _add(self, service: str, server: Server) -> None:
-        addition = self._addition(service, server.name)
+        addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
         if addition.obstacle:
             detail = f"{service}/{server.name} at {server.address} port {server.port}: {addition.obstacle}"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))

@@ -35,6 +35,7 @@ from rosterd.model import (
 )
 from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.planning.diff import PlanningContext, compare, is_settled
+from tests.support.desired import parsed_desired
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 DRAIN_S = 10.0
@@ -55,7 +56,7 @@ def desired(wanted: Mapping[str, Sequence[Server]], balance: str = "roundrobin")
         + "".join(f"    server {each.name} {each.address}:{each.port} id {each.id} check\n" for each in backend.servers)
         for backend in backends
     )
-    return Desired("digest", backends, text)
+    return parsed_desired("digest", backends, text)
 
 
 @dataclass

@@ -44,6 +44,7 @@ from rosterd.reconcile.planning.diff import (
     max_additions,
     state_in_haproxy,
 )
+from tests.support.desired import parsed_desired
 
 DRAIN_S = 30.0
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
@@ -65,7 +66,7 @@ def shown(wanted: Server, **changes: object) -> RunningServer:
 def desired(*servers: Server, balance: str = "roundrobin", structure: str = "digest") -> Desired:
     """Return a desired state with its text."""
     lines = "".join(f"    server {each.name} {each.address}:{each.port} id {each.id} check\n" for each in servers)
-    return Desired(structure, (Backend("nodes", servers),), f"backend nodes\n    balance {balance}\n{lines}")
+    return parsed_desired(structure, (Backend("nodes", servers),), f"backend nodes\n    balance {balance}\n{lines}")
 
 
 def running(*servers: RunningServer, sessions: Mapping[str, int] | None = None) -> Running:
@@ -123,7 +124,7 @@ def test_weight_of_a_new_server_is_changed_before_its_first_check() -> None:
 
 def test_plan_does_not_wait_for_a_server_without_a_check() -> None:
     text = "backend nodes\n    server web-1 10.0.0.1:80 id 1\n"
-    plan = compare(Desired("digest", desired(server(1)).backends, text), running(), PlanningContext())
+    plan = compare(parsed_desired("digest", desired(server(1)).backends, text), running(), PlanningContext())
     assert isinstance(plan, Runtime)
     assert ([type(each) for each in plan.actions], plan.waits) == ([AddServer], ())
 
@@ -193,16 +194,6 @@ def test_new_server_that_is_out_of_service_stays_out(wanted: Server, added: list
     plan = compare(desired(wanted), running(), PlanningContext())
     assert actions(plan)[1:] == added
     assert waits(plan) == ([("web-1", FIRST_CHECK)] if is_awaited else [])
-
-
-def test_options_of_an_addition_are_read_from_the_excerpt_or_else_from_the_whole_text() -> None:
-    """The excerpt has only the servers that differ from an earlier text."""
-    wanted = desired(server(1), server(2))
-    excerpt = "backend nodes\n    server web-1 10.0.0.1:80 id 1 check backup\n"
-    first, second = actions(compare(replace(wanted, excerpt=excerpt), running(), PlanningContext()))
-    assert isinstance(first, AddServer)
-    assert isinstance(second, AddServer)
-    assert (first.options[:2], second.options[:2]) == (("check", "backup"), ("check", "pool-max-conn"))
 
 
 def test_no_server_is_added_to_a_service_whose_servers_get_other_options() -> None:
@@ -420,7 +411,7 @@ def test_last_server_waits_for_a_server_of_the_template_that_a_reload_adds() -> 
 def test_server_is_not_added_to_a_service_that_haproxy_may_not_have_yet() -> None:
     """HAProxy shows no backend without servers, so a new service looks like an empty one."""
     text = "".join(f"backend {name}\n    server web-1 10.0.0.1:80 id 1 check\n" for name in ("new", "nodes"))
-    wanted = Desired("new", (Backend("new", (server(1),)), Backend("nodes", (server(1, 7),))), text)
+    wanted = parsed_desired("new", (Backend("new", (server(1),)), Backend("nodes", (server(1, 7),))), text)
     plan = compare(wanted, running(shown(server(1))), PlanningContext())
     assert isinstance(plan, Reload)
     assert plan.actions == (SetWeight("nodes", "web-1", 7),)
