@@ -154,6 +154,9 @@ def test_routes_and_canary_lose_no_request_through_edits_a_join_a_drain_and_a_re
     def wait_for(*webs):
         balancer.until(lambda: balancer.answering() == {web.address for web in webs}, "these servers to answer")
 
+    def explained(url):
+        return balancer.daemon.command("explain", url).stdout
+
     def reaches_api(path):
         _, body, headers = balancer.get(path=f"{path}/x")
         return headers.get("x-backend-ip") == api.address and body.startswith("GET /x ")
@@ -168,6 +171,10 @@ def test_routes_and_canary_lose_no_request_through_edits_a_join_a_drain_and_a_re
         with balancer.traffic():
             new = balancer.add_web(role="new")
             wait_for(old, new)
+            balancer.until(lambda: "/x reaches nodes and new\n" in explained("/x"), "the explanation")
+            assert "servers get /x," in explained("http://Balancer:80/api/x?y")
+            routing = balancer.daemon.status()["services"][2]["routing"]
+            assert (routing["canary_of"], routing["canary_percent"], routing["is_default"]) == ("nodes", 50, False)
             set_services(100, "/v1")
             wait_for(new)
             assert (reaches_api("/v1"), reaches_api("/api")) == (True, False)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
+from string import punctuation
+from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema
 from rosterd.errors import SettingsError
@@ -16,7 +19,9 @@ from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.settings import ServiceSettings, with_assignment
+from rosterd.settings.routes import DEFAULT, matching_routes
 from rosterd.settings.schema import effective_check
+from rosterd.settings.values import as_clients_send
 from rosterd.weights.effective import Weights
 
 # The stages between a node and its traffic, from gossip to HAProxy's health check, in the order of the data flow.
@@ -280,16 +285,68 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
     entry = _entry(report, name)
     if entry is None and any(service.name == name for service in report.services):
         return _of_whole_service(report, name, what_if)
+    if entry is None and re.match(r"(?i)https?://|[\w.:-]*/", name):
+        return _of_url(report, name, what_if)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
     return {
         "node": name,
         "what_if": what_if,
         "name": entry.name if entry else None,
+        "reaches": [],
         "gets_traffic": gets_traffic,
         "reason": "" if gets_traffic and all(stage.holds for stage in stages) else _reason(stages),
         "stages": [_shown(stage) for stage in stages],
     }
+
+
+def _of_url(report: Report, url: str, what_if: str) -> schema.Explanation:
+    stages = list(_stages_of_url(report, url, _would_serve if what_if else serving_in))
+    reaches = [stage.service for stage in stages if stage.name == "servers" and stage.holds]
+    return {
+        "node": url,
+        "what_if": what_if,
+        "name": None,
+        "reaches": reaches,
+        "gets_traffic": bool(reaches),
+        "reason": "" if all(stage.holds for stage in stages) else _reason(stages),
+        "stages": [_shown(stage) for stage in stages],
+    }
+
+
+def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], frozenset[str]]) -> Iterator[Stage]:
+    """Yield the route of a URL, the path that servers get, the canary's share, and the servers that are left."""
+    try:
+        parts = urlsplit(url if re.match(r"(?i)https?://", url) else f"//{url}")
+        host, path = as_clients_send(parts.hostname or ""), quote(parts.path, safe=punctuation) or "/"
+    except ValueError as error:
+        yield _fails("route", f"it is no URL ({error})", remedy="write one such as https://www.example.org/api")
+        return
+    if not (found := matching_routes(report.services, host, path)):
+        yield _fails("route", "no route matches, so HAProxy responds with 404", remedy="add one to `hosts` or `paths`")
+        return
+    (route, service), name = found[0], found[0][1].name
+    beaten = "; ".join(f"{other} ({owner.name})" for other, owner in found[1:] if other != DEFAULT)
+    text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
+    if route == DEFAULT:
+        yield _holds("route", "no route matches, and this is the default service", service=name)
+    else:
+        yield _holds("route", text, setting="services.paths" if route.path else "services.hosts", service=name)
+    if route.path and service.strip_path:
+        text = f"servers get {path.removeprefix(route.path) or '/'}, with X-Forwarded-Prefix: {route.path}"
+        yield _holds("path", text, setting="services.strip_path", service=name)
+    shares = {name: 100.0}
+    for canary in (each for each in report.services if each.canary_of == name):
+        is_up = bool(serving(report, canary.name))
+        share = (canary.canary_percent or 0) if is_up else 0
+        shares = {name: 100 - share, canary.name: share}
+        text = f"gets {share:g} % of the requests" if is_up else f"has no healthy server, so {name} gets all requests"
+        yield _holds("canary", text, setting="services.canary_percent", service=canary.name)
+    for each in (each for each, share in shares.items() if share):
+        if number := len(serving(report, each)):
+            yield _holds("servers", f"{number} serving", service=each)
+        else:
+            yield _fails("servers", f"no server of {each} is serving", remedy=f"rosterd explain {each}", service=each)
 
 
 def _of_whole_service(report: Report, service: str, what_if: str) -> schema.Explanation:
@@ -302,6 +359,7 @@ def _of_whole_service(report: Report, service: str, what_if: str) -> schema.Expl
     ]
     names = _would_serve(report, service) if what_if else serving_in(report, service)
     serving = sum(entry.name in names for entry in entries)
+    is_enough = serving >= max(1, min_serving(matched))
     shown = sorted(entries, key=lambda entry: (entry.name in names, entry.name))[:MAX_MEMBERS]
     stages = [
         Stage(
@@ -316,8 +374,9 @@ def _of_whole_service(report: Report, service: str, what_if: str) -> schema.Expl
         "node": service,
         "what_if": what_if,
         "name": None,
-        "gets_traffic": serving >= min_serving(matched),
-        "reason": "" if serving >= min_serving(matched) else f"{serving} of its {len(entries)} members get traffic",
+        "reaches": [],
+        "gets_traffic": is_enough,
+        "reason": "" if is_enough else f"{serving} of its {len(entries)} members get traffic",
         "stages": [_shown(stage) for stage in stages],
     }
 

@@ -261,6 +261,8 @@ class Explanation(TypedDict):
     """Setting and value that the answer assumes, such as `policy.hold_s=10`; empty for the settings in force."""
     name: str | None
     """Serf name of the node; null if no member has the name."""
+    reaches: list[str]
+    """For a URL, the services whose servers get its requests now; otherwise empty."""
     gets_traffic: bool
     """True if at least one service sends it new requests, or would with the setting in `what_if`; for a service, if at
     least `min_servers` of its members get traffic."""
@@ -591,8 +593,16 @@ class Routing(TypedDict):
     """Addresses that accept its clients, separated by commas."""
     hosts: list[str]
     """Host names that choose the service; empty for a TCP service, which has an address of its own."""
+    paths: list[str]
+    """Path prefixes that choose the service, on each of `hosts` or else on any host; empty for all paths."""
+    strip_path: bool
+    """True if the matching prefix is removed from each request."""
+    canary_of: str | None
+    """Service of whose requests this one gets a share; null unless it is a canary."""
+    canary_percent: float | None
+    """Percentage of these requests that it gets while it has a healthy server; null unless it is a canary."""
     is_default: bool
-    """True if the service also gets the requests whose host names no service."""
+    """True if the service also gets the requests that match no route."""
     match: dict[str, str]
     """Tags that a member must have to serve."""
     port: int
@@ -627,7 +637,7 @@ class Service(Traffic):
     serving: int | None
     """Number of servers that take new requests, the template's own included; null while HAProxy does not answer."""
     min_servers: int
-    """Number of servers that should at least take requests: `services.min_servers`, and never less than 1."""
+    """Number of servers that should take requests: `services.min_servers`, at least 1 unless it is a canary."""
     check_interval_s: float | None
     """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
     servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""

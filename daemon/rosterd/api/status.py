@@ -50,6 +50,7 @@ from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.settings import ServiceSettings
+from rosterd.settings.routes import default_service
 from rosterd.weights.effective import Reason as WeightReason
 from rosterd.weights.effective import Weights
 
@@ -222,7 +223,7 @@ def _states(overview: Overview, backend: Backend) -> schema.ServerStates:
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """Settings and servers by the name of their service; `default` is the first HTTP service."""
+    """Settings and servers by the name of their service; `default` gets the requests that match no route."""
 
     settings: Mapping[str, ServiceSettings]
     default: ServiceSettings | None
@@ -238,7 +239,7 @@ class _Known:
         for service, name in sorted(report.template_servers):
             if name != WAIT_SERVER:
                 own.setdefault(service, []).append(name)
-        default = next((each for each in report.services if each.mode == "http"), None)
+        default = default_service(report.services)
         return cls({each.name: each for each in report.services}, default, leaving, own)
 
 
@@ -297,6 +298,10 @@ def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> s
     return {
         "bind": service.bind or report.http_bind,
         "hosts": list(service.hosts),
+        "paths": list(service.paths),
+        "strip_path": service.strip_path,
+        "canary_of": service.canary_of,
+        "canary_percent": service.canary_percent,
         "is_default": is_default,
         "match": dict(service.match),
         "port": service.port,

@@ -221,7 +221,7 @@ def top(*, settings: Path | None, interval: float, count: int | None) -> int:
     return show(settings, interval, count)
 
 
-@app.listed(INSPECT, "Show why a node gets traffic, or gets none.", click.Command)
+@app.listed(INSPECT, "Show why a node gets traffic or none, or where a URL leads.", click.Command)
 @click.argument("node")
 @_settings
 @click.option(
@@ -232,7 +232,8 @@ def explain(*, node: str, settings: Path | None, what_if: str, as_json: bool) ->
     """Show each condition that NODE must meet to get traffic, and which one fails. Exit code 1 if it gets none.
 
     NODE is a node's tag `node` or its Serf name. For the name of a service, show which of its members get traffic; exit
-    code 1 if they are fewer than its `min_servers`.
+    code 1 if they are fewer than its `min_servers`. For a URL, such as https://www.example.org/api or /api, show which
+    service it reaches and why; exit code 1 if it reaches no server.
     """
     from rosterd.cli import output, queries
 

@@ -146,6 +146,8 @@ def print_explanation(answer: Mapping[str, Any]) -> None:
     gets, by = ("would get", f" with {what_if}") if what_if else ("gets", "")
     but = f", but: {answer['reason']}" if answer["reason"] else ""
     reason = f"{gets} traffic{by}{but}" if answer["gets_traffic"] else f"{gets} no traffic{by}: {answer['reason']}"
+    if reaches := answer.get("reaches"):
+        reason = f"{'would reach' if what_if else 'reaches'} {' and '.join(reaches)}{by}{but}"
     _print_line(f"{name} {reason}")
     for row in answer["stages"]:
         setting = f"  [{row['setting']}]" if row["setting"] else ""

@@ -30,7 +30,7 @@ from rosterd.model import (
     Transition,
     Wait,
 )
-from rosterd.model.plan import CHECK_HOST
+from rosterd.proxy.config_text.host_map import change_in_words
 from rosterd.proxy.installer import Applied
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.decision_events import log_manual_states
@@ -46,11 +46,8 @@ log = structlog.get_logger(__name__)
 
 def in_words(action: Action) -> str:
     """Return the server and what becomes of it, such as `nodes/web-1 weight 100`."""
-    if isinstance(action, HostChange) and action.name.endswith(CHECK_HOST):
-        host = "the default host" if action.command == "del" else f"host {action.service}"
-        return f"health checks of {action.name.removesuffix(CHECK_HOST)} use {host}"
     if isinstance(action, HostChange):
-        return f"host {action.host} {'removed' if action.command == 'del' else f'leads to {action.service}'}"
+        return change_in_words(action)
     if isinstance(action, AddBackend | RemoveBackend):
         return f"service {action.service} {'added' if isinstance(action, AddBackend) else 'removed'}"
     return f"{action.service}/{action.name} {_effect(action)}"

@@ -22,8 +22,8 @@ from rosterd.weights.effective import Weights
 
 
 def min_serving(service: ServiceSettings) -> int:
-    """Return how many servers of a service should take requests: without one it does not serve."""
-    return max(1, service.min_servers)
+    """Return how many servers of a service should take requests: without one only a canary loses none."""
+    return service.min_servers if service.canary_of else max(1, service.min_servers)
 
 
 @dataclass(frozen=True, slots=True)

@@ -174,7 +174,7 @@ WILDCARD = "*."
 """Prefix of a host name that matches all names with the same end."""
 
 
-def _as_clients_send(value: str) -> str:
+def as_clients_send(value: str) -> str:
     """Return a typed host name without surrounding spaces, and in its `xn--` form."""
     name = value.strip(" \t\u00a0")
     if name.isascii():
@@ -189,7 +189,7 @@ def _as_clients_send(value: str) -> str:
 
 
 def _host_name(value: str) -> str:
-    value = _as_clients_send(value)
+    value = as_clients_send(value)
     name = value.removeprefix(WILDCARD)
     if value == "*":
         raise ValueError("'*' is every host: leave hosts out, and make the service the first one")
@@ -244,7 +244,7 @@ TagName = Annotated[str, AfterValidator(_tag_name)]
 
 
 def _plain_host_name(value: str) -> str:
-    value = _as_clients_send(value)
+    value = as_clients_send(value)
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}", value):
         raise ValueError(f"'{value}' is not a host name without a port, such as balancer or www.example.org")
     return value

@@ -274,3 +274,25 @@ def test_reason_of_an_ejected_server_has_its_share_of_errors() -> None:
     answer = explanation(replace(found, weights={"nodes": weights}), "web-1")
     reason = "33% of its responses were errors: it is out for 20 s: look into the log of its application"
     assert (answer["gets_traffic"], answer["reason"]) == (True, reason)
+
+
+@pytest.mark.parametrize(
+    ("url", "reaches", "words"),
+    [
+        ("https://BÜCHER.example:8443/a/b?c", ["nodes"], "servers get /b,"),
+        ("bücher.example/a", ["nodes"], "more specific than path /a (empty)"),
+        ("bücher.example/a", ["nodes"], "has no healthy server, so nodes gets all"),
+        ("/a", [], "no server of empty"),
+        ("/ab", [], "404"),
+        ("http://[", [], "no URL"),
+    ],
+)
+def test_url_is_explained_by_its_route(url, reaches, words):
+    services = (
+        ServiceSettings(name="nodes", hosts=["bücher.example"], paths=["/a"], strip_path=True),
+        ServiceSettings(name="empty", paths=["/a"]),
+        ServiceSettings(name="new", canary_of="nodes", canary_percent=100),
+    )
+    answer = explanation(replace(report(WEB), services=services), url)
+    assert (answer["reaches"], answer["gets_traffic"]) == (reaches, bool(reaches))
+    assert any(words in stage["text"] for stage in answer["stages"])

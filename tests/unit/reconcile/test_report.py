@@ -87,6 +87,10 @@ class TestStatus:
                     "routing": {
                         "bind": ":80",
                         "hosts": [],
+                        "paths": [],
+                        "strip_path": False,
+                        "canary_of": None,
+                        "canary_percent": None,
                         "is_default": True,
                         "match": {"role": "backend"},
                         "port": 3000,
