@@ -3,12 +3,12 @@
 A template is a program. It may loop without end, or request all memory in one step that no code in the same process
 can interrupt. Templates therefore run in this process, which the kernel can end. Rules:
 
-- Standard input is a socket to the parent. Requests come one after the other; the answer to each has the texts, or a
-  mistake.
-- The kernel ends this process if a request takes more than `CPU_S` seconds of processor time, or with many services a
+- Standard input is a socket to the parent. Requests come one after the other; each response has the output, or
+  an error.
+- The kernel ends this process if a request takes more than `CPU_S` seconds of CPU time, or with many services a
   little more (time in which the process waits for a busy machine is not counted), and refuses memory beyond
   `MAX_MEMORY`. The process can write no file.
-- A request is pickled, because it comes from the parent. The answer is not pickled, because the parent must not trust
+- A request is pickled, because it comes from the parent. The response is not, because the parent must not trust
   bytes from a process that runs templates.
 - The process inherits no environment but the locale and the paths of Python's modules and of libraries. It ends with
   its parent, however the parent ends: at the end of input, or within `CPU_S`.
@@ -37,30 +37,32 @@ MAX_MEMORY = 512 * 1024 * 1024
 
 def serve(parent: socket.socket) -> None:
     """Answer requests until the parent closes its end of the socket."""
+    last = None
     while head := parent.recv(LENGTH.size, socket.MSG_WAITALL):
-        request = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
+        pickled = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
         signal.setitimer(signal.ITIMER_PROF, CPU_S)
-        kind, texts = _answer(request)
+        request = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
+        if last and len(request) == 1:  # the last request again, with other changed servers
+            request = (*last[:-1], Loops(last[-1].nonempty, *request))
+        last = request if request[-1] and request[-1].changed is not None else None
+        kind, texts = _response(*request)
         signal.setitimer(signal.ITIMER_PROF, 0)
         parent.sendall(kind + LENGTH.pack(len(texts)) + b"".join(LENGTH.pack(len(text)) + text for text in texts))
 
 
-def _answer(request: bytes) -> tuple[bytes, list[bytes]]:
-    template, variables, max_text, loops = pickle.loads(request)  # noqa: S301  the bytes come from the parent
+def _response(
+    template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None
+) -> tuple[bytes, list[bytes]]:
     signal.setitimer(signal.ITIMER_PROF, max_cpu_s(variables))
     try:
-        return TEXTS, [text.encode() for text in _texts(template, variables, max_text, loops)]
+        if loops is None:
+            return TEXTS, [rendered(template, each, max_text).encode() for each in variables]
+        return TEXTS, [text.encode() for text in separated(template, variables[0], loops, max_text)]
     except TemplateError as error:
         return MISTAKE, [str(error).encode("utf-8", "replace")]
     except MemoryError:
         limit = MAX_MEMORY // 1024**2
         return MISTAKE, [f"{template.label}: rendering takes more than {limit} MiB of memory".encode()]
-
-
-def _texts(template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None) -> Sequence[str]:
-    if loops is None:
-        return [rendered(template, each, max_text) for each in variables]
-    return separated(template, variables[0], loops, max_text)
 
 
 def main() -> None:

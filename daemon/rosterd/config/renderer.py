@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from operator import attrgetter
+from operator import attrgetter, is_
 from typing import Any, Protocol
 
 from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, max_cpu_s
@@ -27,7 +27,6 @@ from rosterd.config.template_types import (
     ServiceView,
     Variables,
     columns_of,
-    known_variables,
     with_columns,
 )
 from rosterd.config.template_variables import SAMPLES, finished, with_servers
@@ -77,16 +76,6 @@ class _Ended(Exception):
     """The process has ended, or its answer is invalid."""
 
 
-class _Known:
-    """Variables that go with each change, pickled once."""
-
-    def __init__(self, variables: Variables) -> None:
-        self.variables, self._pickled = variables, _pickled(variables)
-
-    def __reduce__(self) -> tuple[object, tuple[bytes]]:
-        return known_variables, (self._pickled,)
-
-
 class Renderer:
     """Renders templates. It handles one request at a time; a second request waits."""
 
@@ -94,7 +83,8 @@ class Renderer:
         """Use a process that was started earlier, or start one; the end of its start is not waited for."""
         self._one_at_a_time = asyncio.Lock()
         self._child = child or RenderChild()
-        self._known: _Known | None = None
+        self._repeatable: tuple[object, ...] = ()
+        """What the process has of the last request, if that was for changed lines."""
 
     async def blueprint(self, settings: Settings, template: Template) -> ConfigRevision:
         """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
@@ -126,16 +116,10 @@ class Renderer:
         """Return the template's texts. Raises `TemplateError` with the file, and the line of a mistake."""
         variables = tuple(variables)
         max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
-        servers = sum(len(service.servers) for each in variables for service in each.services)
-        sent: tuple[object, ...] = variables
-        if loops is not None and loops.changed is not None:
-            if self._known is None or self._known.variables is not variables[0]:
-                self._known = _Known(variables[0])
-            sent, servers = (self._known,), sum(len(each.servers) for each in loops.changed)
-        request = await apart(servers, partial(_pickled, (template, sent, max_text, loops)))
         count = len(variables) if loops is None else len(Separated._fields)
         async with self._one_at_a_time:
             for is_last in False, True:
+                request = await self._request(template, variables, max_text, loops)
                 try:
                     return await self._texts(template, request, count, max_text)
                 except _Ended as error:
@@ -149,7 +133,23 @@ class Renderer:
 
     def close(self) -> int | None:
         """End the process, and return its exit code, negative for a signal; None if there is no code."""
+        self._repeatable = ()
         return self._child.close()
+
+    async def _request(
+        self, template: Template, variables: tuple[Variables, ...], max_text: int, loops: Loops | None
+    ) -> bytes:
+        request: tuple[object, ...] = template, variables, max_text, loops
+        known, self._repeatable = self._repeatable, ()
+        if loops is None or loops.changed is None:
+            number = sum(len(service.servers) for each in variables for service in each.services)
+            return await apart(number, partial(_pickled, request))
+        repeatable = template, variables[0], loops.nonempty
+        if known and all(map(is_, known, repeatable)):  # a thousand services are not sent with each change
+            request = (loops.changed,)
+        pickled = await apart(sum(len(each.servers) for each in loops.changed), partial(_pickled, request))
+        self._repeatable = repeatable
+        return pickled
 
     async def _texts(self, template: Template, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
         if self._child.socket is None:
@@ -278,9 +278,11 @@ class IncrementalRenderer:
     async def _by_lines(
         self, blueprint: ConfigRevision, backends: tuple[Backend, ...]
     ) -> tuple[_Frame, Desired] | None:
-        frame, last = self._last if self._last and self._last[0].fits(blueprint, backends) else (None, None)
-        before = last.backends if last else tuple(Backend(each.service, ()) for each in backends)
-        changes = [_Change.between(old, new) for old, new in zip(before, backends, strict=True) if old is not new]
+        frame, last = self._last if self._last and self._last[0].is_of(blueprint) else (None, None)
+        pairs = [each for each in zip(last.backends, backends, strict=True) if each[0] is not each[1]] if last else []
+        if last is None or any(_shape(old) != _shape(new) for old, new in pairs):
+            frame, last, pairs = None, None, [(Backend(each.service, ()), each) for each in backends]
+        changes = [_Change.between(old, new) for old, new in pairs]
         wanted = [change.wanted for change in changes if change.wanted.servers]
         number, lines = sum(len(each.servers) for each in wanted), list[str]()
         if number or frame is None:
@@ -335,11 +337,12 @@ class _Frame:
     """A text with a placeholder for the lines of each service that has servers, and what it was rendered for."""
 
     blueprint: ConfigRevision
-    shape: Sequence[tuple[bool, int]]
     contents: ParsedConfig
     without_lines: ServerText
     variables: Variables
     """Without servers."""
+    services: Mapping[str, ServiceView]
+    """Without servers, and with the check intervals of the settings."""
     nonempty: frozenset[str]
     server_defaults: Mapping[str, Options]
     """The `default-server` options at each placeholder."""
@@ -360,17 +363,17 @@ class _Frame:
         variables = blueprint.variables(replace(each, servers=()) for each in backends)
         contents = replace(whole.contents, options={})
         defaults = {service: options for (service, _), options in whole.contents.options.items()}
-        return cls(blueprint, _shape(backends), contents, without_lines, variables, _nonempty(backends), defaults)
+        services = {each.name: each for each in blueprint.without_servers.services}
+        return cls(blueprint, contents, without_lines, variables, services, _nonempty(backends), defaults)
 
     def views(self, backends: Sequence[Backend]) -> tuple[ServiceView, ...]:
         """Return these services as the template sees them."""
-        without, names = self.blueprint.without_servers, {each.service for each in backends}
-        some = tuple(each for each in without.services if each.name in names)
-        return with_servers(replace(without, services=some), backends).services
+        some = tuple(self.services[each.service] for each in backends)
+        return with_servers(replace(self.variables, services=some), backends).services
 
-    def fits(self, blueprint: ConfigRevision, backends: Iterable[Backend]) -> bool:
+    def is_of(self, blueprint: ConfigRevision) -> bool:
         is_same = self.blueprint is blueprint or self.blueprint == blueprint
-        return is_same and self.blueprint.balancers == blueprint.balancers and self.shape == _shape(backends)
+        return is_same and self.blueprint.balancers == blueprint.balancers
 
     def desired(
         self, last: Desired | None, backends: tuple[Backend, ...], changes: Sequence[_Change], lines: Iterable[str]
@@ -396,8 +399,9 @@ class _Frame:
         return found
 
 
-def _shape(backends: Iterable[Backend]) -> list[tuple[bool, int]]:
-    return [(bool(each.servers), each.check_interval_factor) for each in backends]
+def _shape(backend: Backend) -> tuple[bool, int]:
+    """Return what the frame depends on."""
+    return bool(backend.servers), backend.check_interval_factor
 
 
 def _nonempty(backends: Iterable[Backend]) -> frozenset[str]:

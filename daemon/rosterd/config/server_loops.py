@@ -10,13 +10,14 @@ reading the syntax tree. Whatever is refused is rendered whole instead, so a ref
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
-from dataclasses import dataclass, field, replace
+from collections.abc import Container, Iterable, Iterator
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from types import CodeType
-from typing import Final, NoReturn
+from typing import Any, Final, NoReturn
 
-from jinja2 import nodes
+from jinja2 import nodes, pass_context
+from jinja2.runtime import Context
 
 from rosterd.config.template import Template
 from rosterd.config.template_engine import Sandbox, generated, place_of
@@ -33,6 +34,7 @@ _LAZY: Final = frozenset(
     {"map", "select", "reject", "selectattr", "rejectattr", "unique", "batch", "slice", "items", "reverse"}
 )
 """Filters that return an iterator, which is state if it is kept in a variable."""
+_SCANS: Final = frozenset({"map", "select", "reject", "selectattr", "rejectattr", "unique", "sort", "list"})
 
 
 class _Inseparable(Exception):
@@ -41,23 +43,19 @@ class _Inseparable(Exception):
 
 def separated(template: Template, variables: Variables, loops: Loops, max_text: int) -> Separated:
     """Return the frame and the lines of all servers in `variables`, or only the lines of `loops.changed`."""
-    has_frame = loops.changed is None
-    run, stand_ins = _stand_ins(_Same(variables), loops.nonempty, has_frame=has_frame)
-    run.begin()
-    wanted = variables.services if loops.changed is None else loops.changed
-    changed = {each.name: _with_stand_in(each, run, loops.nonempty, is_skipped=False) for each in loops.changed or ()}
-    services = tuple(changed.get(each.name, each) for each in stand_ins)
+    run = _run_for(_Same(variables), loops.nonempty)
+    run.begin(variables.services if loops.changed is None else loops.changed)
     try:
-        for piece in generated(template, replace(variables, services=services), max_text, _Separating):
+        for piece in generated(template, run.variables, max_text, _Separating):
             run.pieces.append(piece)
     except (_Inseparable, TemplateError) as error:
         if run.obstacle == str(error):
             run.obstacle = f"{place_of(template, error.__traceback__)}: {error}"
         run.obstacle = run.obstacle or str(error)
-    lines = [line for each in wanted for line in run.lines.get(each.name, ())]
-    if len(lines) != sum(len(each.servers) for each in wanted):
+    lines = [line for name in run.wanted for line in run.lines.get(name, ())]
+    if len(lines) != sum(map(len, run.wanted.values())):
         run.obstacle = run.obstacle or "a service's servers are not written by a loop of their own"
-    return Separated(run.obstacle, "".join(run.pieces) if has_frame else "", "".join(lines))
+    return Separated(run.obstacle, "".join(run.pieces) if loops.changed is None else "", "".join(lines))
 
 
 @dataclass(frozen=True, eq=False)
@@ -74,52 +72,55 @@ class _Same:
 
 
 @lru_cache(maxsize=1)  # each change has the same variables, which may have a thousand services
-def _stand_ins(same: _Same, nonempty: frozenset[str], *, has_frame: bool) -> tuple[_Run, tuple[ServiceView, ...]]:
-    run = _Run()
-    return run, tuple(_with_stand_in(each, run, nonempty, is_skipped=not has_frame) for each in same.variables.services)
+def _run_for(same: _Same, nonempty: frozenset[str]) -> _Run:
+    return _Run(same.variables, nonempty)
 
 
-def _with_stand_in(service: ServiceView, run: _Run, nonempty: Container[str], *, is_skipped: bool) -> ServiceView:
-    servers = _Servers(run, service, has_any=service.name in nonempty, is_skipped=is_skipped)
-    return replace(service, servers=servers)  # type: ignore[arg-type]
-
-
-@dataclass(slots=True)
 class _Run:
-    """The output so far. Jinja yields each piece before it goes on, so a loop knows which pieces are its own."""
+    """Variables with stand-ins, and the output so far.
 
-    pieces: list[str] = field(default_factory=list)
-    lines: dict[str, list[str]] = field(default_factory=dict)
-    is_in_loop: bool = False
-    obstacle: str = ""
+    Jinja yields each piece before it goes on, so a loop knows which pieces are its own.
+    """
 
-    def begin(self) -> None:
-        self.pieces, self.lines, self.is_in_loop, self.obstacle = [], {}, False, ""
+    def __init__(self, variables: Variables, nonempty: Container[str]) -> None:
+        services = (
+            replace(each, servers=_Servers(self, each.name, has_any=each.name in nonempty))  # type: ignore[arg-type]
+            for each in variables.services
+        )
+        self.variables = replace(variables, services=tuple(services))
+        self.begin(())
+
+    def begin(self, wanted: Iterable[ServiceView]) -> None:
+        """Start a rendering that skips all other services."""
+        self.wanted = {each.name: each.servers for each in wanted}
+        self.pieces: list[str] = []
+        self.lines: dict[str, list[str]] = {}
+        self.is_in_loop, self.obstacle = False, ""
 
     def refuse(self, why: str) -> NoReturn:
         self.obstacle = self.obstacle or why  # some tests of Jinja swallow exceptions
         raise _Inseparable(why)
 
-    def loop(self, service: ServiceView) -> Iterator[Server]:
-        if self.is_in_loop or service.name in self.lines:
-            self.refuse(f"there are several loops over the servers of {service.name}")
-        self.is_in_loop, self.lines[service.name], begin = True, [], len(self.pieces)
-        for server in service.servers:
+    def loop(self, service: str) -> Iterator[Server]:
+        if self.is_in_loop or service in self.lines:
+            self.refuse(f"there are several loops over the servers of {service}")
+        self.is_in_loop, self.lines[service], begin = True, [], len(self.pieces)
+        for server in self.wanted.get(service, ()):
             yield server
             line = "".join(self.pieces[begin:])
             del self.pieces[begin:]
             if line.split(None, 2)[:2] != ["server", server.name] or line.find("\n") != len(line) - 1:
                 self.refuse("the loop over service.servers does not write exactly one `server` line for each")
-            self.lines[service.name].append(line)
-        self.pieces.append(f"server {PLACEHOLDER} {service.name}\n")
+            self.lines[service].append(line)
+        self.pieces.append(f"server {PLACEHOLDER} {service}\n")
         self.is_in_loop = False
 
 
 class _Servers:
-    """Stands in for `service.servers`."""
+    """Stands in for `service.servers`. The sandbox hides its attributes from templates."""
 
-    def __init__(self, run: _Run, service: ServiceView, *, has_any: bool, is_skipped: bool) -> None:
-        self._run, self._service, self._has_any, self._is_skipped = run, service, has_any, is_skipped
+    def __init__(self, run: _Run, service: str, *, has_any: bool) -> None:
+        self._run, self._service, self._has_any = run, service, has_any
 
     def __bool__(self) -> bool:
         return self._has_any
@@ -130,38 +131,79 @@ class _Servers:
     __iter__ = __len__ = __getitem__ = __contains__ = __getattr__ = __eq__ = __hash__ = __repr__ = _refuse
 
 
-# The two filters that `_Separating` inserts.
-
-
 def _each(value: object) -> object:
     if not isinstance(value, _Servers):
         return value
-    return value._run.loop(value._service) if value else ()  # noqa: SLF001  hidden from templates, not from this module
+    return value._run.loop(value._service) if value else ()  # noqa: SLF001
 
 
-def _is_wanted(value: object) -> bool:
-    servers: object = value.servers if isinstance(value, ServiceView) else None
-    return not (isinstance(servers, _Servers) and servers._is_skipped)  # noqa: SLF001  as above
+def _wanted(value: Any) -> object:  # noqa: ANN401  whatever a template loops over
+    """Leave out the services whose sections are not wanted."""
+    if type(value) not in (list, tuple) or not value or type(value[0]) is not ServiceView:
+        return value
+    stand_in: Any = value[0].servers
+    run: _Run = stand_in._run  # noqa: SLF001
+    if run.is_in_loop:  # a server line that reads the other services
+        return value
+    return [each for each in value if type(each) is not ServiceView or each.name in run.wanted]
 
 
 class _Separating(Sandbox):
-    """Compiles each file so that its loops pass through the filters above."""
+    """Compiles each file so that its loops pass through `_each` and `_wanted`."""
 
     def compile(self, tree: nodes.Template, name: str | None, label: str) -> CodeType:  # type: ignore[override]
-        self.filters.update(rosterd_each=_each, rosterd_is_wanted=_is_wanted)
+        self.filters.update(rosterd_each=_each, rosterd_wanted=_wanted)
         _refuse_state(tree, tree, label, in_loop=False)
+        for node in list(tree.find_all(nodes.Filter)):
+            self._memoize(node)
+        for loop in list(_uncaptured_loops(tree)):
+            if not (loop.else_ or _reads_position(loop)):
+                loop.iter = _filtered(loop.iter, "rosterd_wanted")
         for loop in list(tree.find_all(nodes.For)):
-            if (
-                not loop.recursive
-                and loop.test is None
-                and all(name.name != "loop" for name in loop.find_all(nodes.Name))
-            ):
+            if loop.test is None and not _reads_position(loop):
                 loop.iter = _filtered(loop.iter, "rosterd_each")
-            if isinstance(loop.target, nodes.Name):
-                is_wanted = _filtered(nodes.Name(loop.target.name, "load"), "rosterd_is_wanted")
-                loop.body = [nodes.If(is_wanted, loop.body, [], [])]
         tree.set_lineno(1).set_environment(self)
         return super().compile(tree, name, label)
+
+    def _memoize(self, node: nodes.Filter) -> None:
+        """Let a filter such as `services | selectattr("mode", "eq", "http")` keep its result for the same input.
+
+        Filters are pure, and no list is ever modified. Among a thousand services each would cost a change 4 ms.
+        """
+        name, arguments = node.name, (*node.args, *(each.value for each in node.kwargs), node.dyn_args, node.dyn_kwargs)
+        if name not in _SCANS or not all(each is None or isinstance(each, nodes.Const) for each in arguments):
+            return
+        last: list[object] = [None, None]
+
+        @pass_context
+        def memoized(context: Context, value: object, *args: object, **kwargs: object) -> object:
+            if type(value) not in (list, tuple):
+                return self.call_filter(name, value, args, kwargs, context)
+            if value is not last[0]:
+                last[:] = value, list(self.call_filter(name, value, args, kwargs, context))
+            return last[1]
+
+        node.name = f"rosterd_memoized_{len(self.filters)}"
+        self.filters[node.name] = memoized
+
+
+def _uncaptured_loops(node: nodes.Node) -> Iterator[nodes.For]:
+    """Yield the loops that write straight to the output. What others write may end up in a server line."""
+    for child in node.iter_child_nodes():
+        if isinstance(child, nodes.For):
+            yield child
+        if isinstance(child, nodes.For | nodes.If | nodes.With):
+            yield from _uncaptured_loops(child)
+
+
+def _reads_position(loop: nodes.For) -> bool:
+    def reads(node: nodes.Node) -> bool:
+        if isinstance(node, nodes.Name):
+            return node.name == "loop"
+        # The body of an inner loop has a `loop` of its own.
+        return any(map(reads, node.iter_child_nodes(exclude=("body",) if isinstance(node, nodes.For) else None)))
+
+    return loop.recursive or any(map(reads, loop.body))
 
 
 def _filtered(value: nodes.Node, name: str) -> nodes.Filter:

@@ -139,7 +139,7 @@ class _Loader(BaseLoader):
     def __init__(self) -> None:
         self.templates: dict[str, CompiledTemplate] = {}
 
-    def load(self, _environment: object, name: str, _globals: object = None) -> CompiledTemplate:  # type: ignore[override]
+    def load(self, _environment: object, name: str, _globals: object = None) -> CompiledTemplate:
         if name not in self.templates:
             raise TemplateNotFound(name)
         return self.templates[name]

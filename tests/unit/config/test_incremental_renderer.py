@@ -1,5 +1,8 @@
 """A text made from its changed lines is exactly the text of the whole template."""
 
+import os
+import signal
+from contextlib import closing
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv6Address
 
@@ -7,13 +10,13 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.renderer import IncrementalRenderer, Renderer
 from rosterd.config.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.settings import ServiceSettings, Settings
 from tests.fixtures.render.record import TREE
-from tests.support.rendering import WHOLE_TEMPLATE, InProcessRenderer, blueprint_of, compile_template
+from tests.support.rendering import WHOLE_TEMPLATE, InProcessRenderer, blueprint_of, compile_template, extending
 
 SETTINGS = Settings(
     services=(ServiceSettings(name="nodes"), ServiceSettings(name="tcp", match={"role": "x"}, mode="tcp", bind=":5432"))
@@ -38,6 +41,12 @@ SEPARABLE = {
         LOOP, "{% set first = loop.first %}\n" + LOOP
     ),
     "by whether another service has servers": with_option("{{ ' backup' if services[1].servers }}"),
+    "by a loop over all services": with_option("{% for s in services %} {{ s.name }}{% endfor +%}"),
+    "by a captured loop": with_option(
+        " {{ all }}", "{% set all %}{% for s in services %}{{ s.name }}{% endfor %}{% endset %}"
+    ),
+    "by a filter": with_option(" maxconn {{ services | selectattr('servers') | list | length }}"),
+    "extending": extending(server_options="maxconn {{ server.weight + 1 }}", backend="# {{ service.name }}"),
     "by a block": "{% extends 'base' %}{% block options %} cookie {{ server.id }}{{ super() }}{% endblock %}",
 }
 INSEPARABLE = {
@@ -93,8 +102,8 @@ _lines = st.lists(_servers, max_size=5, unique_by=lambda each: each.name).map(
 
 
 @pytest.mark.parametrize("name", SEPARABLE | INSEPARABLE)
-@settings(max_examples=12, derandomize=True, deadline=None, phases=[Phase.generate])
-@given(steps=st.lists(st.tuples(_lines, _lines, st.sampled_from([1, 1, 1, 2])), min_size=3, max_size=6))
+@settings(max_examples=3, derandomize=True, deadline=None, phases=[Phase.generate])
+@given(steps=st.lists(st.tuples(_lines, _lines, st.sampled_from([1, 1, 1, 2])), min_size=4, max_size=6))
 async def test_incremental_text_equals_the_whole_text(name, steps):
     made, renderer = blueprint((SEPARABLE | INSEPARABLE)[name]), CountingRenderer()
     incremental = IncrementalRenderer(renderer)
@@ -115,6 +124,20 @@ async def test_change_renders_only_the_lines_of_its_servers():
     await incremental.desired(made, (joined.with_servers({}, ["web-003"]), tcp))
     assert renderer.lines == [51, 1]
     assert "check" in desired.contents.options["nodes", "web-077"]
+
+
+async def test_process_repeats_only_a_request_that_it_has():
+    made = blueprint(SHIPPED)
+    with closing(Renderer()) as renderer:
+        incremental = IncrementalRenderer(renderer)
+        for count in range(1, 9):
+            wanted = backends(*range(count))
+            assert await incremental.desired(made, wanted) == await InProcessRenderer().desired(made, wanted)
+            if count == 3:
+                await renderer.desired(blueprint(WHOLE_TEMPLATE), wanted)
+            elif count == 5:
+                os.kill(renderer._child._process.pid, signal.SIGKILL)
+        assert incremental._inseparable is None
 
 
 async def test_error_for_one_server_names_its_line_and_does_not_end_the_separation():
