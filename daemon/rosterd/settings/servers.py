@@ -123,6 +123,11 @@ def _static_server(text: str) -> str:
     return f"[{address}]:{port}" if address.version == 6 else f"{address}:{port}"
 
 
+def static_name(endpoint: str) -> str:
+    """Return the name that the shipped template gives a static server. HAProxy allows no brackets in it."""
+    return endpoint.replace("[", "").replace("]", "")
+
+
 def _each_once(endpoints: tuple[str, ...]) -> tuple[str, ...]:
     if twice := [endpoint for endpoint, times in Counter(endpoints).items() if times > 1]:
         raise ValueError(f"{', '.join(twice)} is given twice: remove one")
