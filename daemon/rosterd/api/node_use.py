@@ -162,6 +162,8 @@ def _not_back(report: Report, stat: ServerStat) -> str:
         return f"its state is {state.value}"
     if server.is_by_hand:
         return f"{server.state.value} was set on HAProxy"
+    if server.state is not AdminState.READY:  # the member table has the new tag before the next decision does
+        return f"{server.state.value} is not lifted yet"
     if server.weight == 0:  # by its tag or the settings, so there is no traffic to wait for
         return ""
     running = _running(report, stat.service, stat.name)

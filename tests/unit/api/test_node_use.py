@@ -7,17 +7,19 @@ from dataclasses import replace
 import pytest
 
 from rosterd.api.node_use import CheckTiming, server_names, use_of
+from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.server_use import ServerStat, WorkerUse
+from rosterd.settings import PolicySettings
 from tests.support.members import record, table_of
-from tests.support.reports import RUNNING, SEEN, at_work
+from tests.support.reports import NODES, RUNNING, SEEN, at_work
 
 UP = ServerStat("nodes", "web-1", "UP", 100, 0, "L7OK", "200")
 
 
-def use(*stats, options=()):
+def use(*stats, options=(), **report):
     timing = CheckTiming({("nodes", "web-1"): options}, 60)
     running = replace(RUNNING, backends={"nodes": {"web-1": replace(SEEN, weight=100, up=True)}})
-    return use_of(replace(at_work(), running=running), timing, [WorkerUse(1, False, stats)], "web-1", ())
+    return use_of(replace(at_work(), running=running, **report), timing, [WorkerUse(1, False, stats)], "web-1", ())
 
 
 @pytest.mark.parametrize("stats", [(), (replace(UP, status="DOWN"),), (replace(UP, weight=0),)])
@@ -52,3 +54,11 @@ def test_requests_on_a_node_before_its_agent_restarted_count():
         record("web-c", "10.0.0.2", "failed", node="web"),
     )
     assert server_names(replace(at_work(), table=table), "web-b") == {"web-a", "web-b"}
+
+
+@pytest.mark.parametrize(("tags", "is_back"), [({"state": "drain"}, False), ({"weight": "0"}, True)])
+def test_node_is_not_back_while_the_decision_still_drains_it(tags, is_back):
+    """The member table already shows the node as ready. A weight of 0 by its own tag leaves nothing to wait for."""
+    before = table_of(record("web-1", "10.0.0.1", **tags))
+    decision = decide(before, (NODES,), PolicyInput(served={}, answering={}, health_score=0), PolicySettings(), 0)
+    assert (use(replace(UP, weight=0), decision=decision).not_back == "") is is_back
