@@ -48,7 +48,7 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     Members that left, or that their tags exclude, must not get requests beside them. The daemon must not take its own
     state of a server for one set by an operator.
     """
-    decision, by_hand = balancer.loop.controller.decider.decision, balancer.loop.controller.decider.by_hand
+    decision, by_hand = balancer.loop.reconciler.decider.decision, balancer.loop.reconciler.decider.overrides
     manual = {name for _, name in by_hand}
     if invented := manual - balancer.touched:
         raise LawBroken(f"{balancer.name}: treats a state as set by an operator: {sorted(invented)}")
@@ -144,7 +144,7 @@ def check_rest(world: World) -> None:
     """
     wanted, digests = _wanted(world.cluster.nodes), {}
     for balancer in world.balancers:
-        report, planned = balancer.loop.report(), balancer.loop.controller.planner.planned
+        report, planned = balancer.loop.report(), balancer.loop.reconciler.planner.planned
         reloads, is_by_reload = balancer.haproxy.reloads, balancer.loop.settings.proxy.apply_mode == "reload"
         if reloads > 1 + balancer.troubles and not is_by_reload:
             raise LawBroken(f"{balancer.name}: {reloads} reloads, and only the first one is for the servers")

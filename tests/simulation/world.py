@@ -115,7 +115,7 @@ class Balancer:
     async def _restart(self, death: DaemonDied | None = None) -> None:
         """Start another daemon beside the same HAProxy. It only knows the answers of HAProxy and the agent."""
         self.has_to_restart = False
-        await self.loop.controller.file_sync.end()
+        await self.loop.reconciler.deployer.close()
         if death:
             death.undo()
         self.loop = self.begin(self.loop.now)
@@ -129,12 +129,12 @@ class Balancer:
     @property
     def served_names(self) -> set[str]:
         """The names of the servers that the balancer wants."""
-        return {name for servers in self.loop.controller.decider.served.values() for name in servers}
+        return {name for servers in self.loop.reconciler.decider.served.values() for name in servers}
 
     @property
     def answered_names(self) -> set[str]:
         """The names of the servers that have ever passed a check."""
-        return {name for _, name in self.loop.controller.haproxy.answered}
+        return {name for _, name in self.loop.reconciler.haproxy.answered}
 
     def update_agent(self, cluster: Cluster) -> None:
         """Let the agent report the current members."""
@@ -156,7 +156,7 @@ class Balancer:
     def lose_agent(self) -> None:
         """Stop the answers of the agent."""
         self.has_agent = False
-        self.loop.inbox.agent_lost(SerfUnreachable("it is gone"))
+        self.loop.reconciler.agent_listener.agent_lost(SerfUnreachable("it is gone"))
 
     def misbehave(self, mood: Mood) -> None:
         """Let HAProxy answer with this fault for a while."""
@@ -175,14 +175,14 @@ class Balancer:
         """Make the turns that are due in this time."""
         if self.has_to_restart:
             await self._restart()
-        loop, controller = self.loop, self.loop.controller
+        loop, reconciler = self.loop, self.loop.reconciler
         until = loop.now + seconds
         if self._note_outliers():
-            controller.wakeup.set("poll")
+            reconciler.wake("poll")
         for _ in range(MAX_TURNS_OF_A_STEP):
-            if not controller.wakeup.is_set and self.next_at - loop.now >= UPDATE_S:
-                await controller.file_sync.settle()
-            next_at = loop.now + SHORTEST_STEP_S if controller.wakeup.is_set else self.next_at
+            if not reconciler.wakeup.is_set() and self.next_at - loop.now >= UPDATE_S:
+                await reconciler.deployer.wait_for_file()
+            next_at = loop.now + SHORTEST_STEP_S if reconciler.wakeup.is_set() else self.next_at
             if next_at > until:
                 loop.now = until
                 return
@@ -193,23 +193,23 @@ class Balancer:
                 await self._turn(until)
             except DaemonDied as death:
                 await self._restart(death)
-                loop, controller = self.loop, self.loop.controller
+                loop, reconciler = self.loop, self.loop.reconciler
         raise AssertionError(f"{self.name}: {MAX_TURNS_OF_A_STEP} turns in {seconds:g} s: the loop does not rest")
 
     async def _turn(self, until: float) -> None:
         """Make one turn, and find the time of the next one."""
-        loop, controller = self.loop, self.loop.controller
-        before, looks = self._known, loop.now >= controller.next_look.due_at
-        await loop.lone_servers.check()
+        loop, reconciler = self.loop, self.loop.reconciler
+        before, looks = self._known, loop.now >= reconciler.polls.due_at
+        await reconciler.weighting.lone_servers.check()
         self._note_outliers()
-        await controller.turn()
+        await reconciler.reconcile()
         if looks and before == self._known and self._is_at_rest:
             self._skip_looks(until)
-        self.next_at = loop.now + max(SHORTEST_STEP_S, controller.seconds_to_next())
+        self.next_at = loop.now + max(SHORTEST_STEP_S, reconciler.seconds_to_next_pass())
 
     def _note_outliers(self) -> bool:
         """Stand in for the reading of counters, which the simulated HAProxy lacks; return whether that is news."""
-        watch = self.loop.parts.outliers
+        watch = self.loop.reconciler.weighting.outliers
         before, watch.found = watch.found, {"nodes": Outliers(out=dict.fromkeys(self.outliers, EJECTION))}
         return before != watch.found
 
@@ -217,23 +217,23 @@ class Balancer:
         """Stop the daemon gracefully; the next one starts when time passes."""
         self.has_to_restart = True
         kills_after, self.haproxy.kills_after = self.haproxy.kills_after, None
-        await self.loop.controller.hand_over()
+        await self.loop.reconciler.hand_over()
         self.haproxy.kills_after = kills_after
 
     @property
     def _known(self) -> tuple[Running | None, Outcome | None]:
-        return self.loop.controller.haproxy.running, self.loop.controller.decider.outcome
+        return self.loop.reconciler.haproxy.running, self.loop.reconciler.decider.outcome
 
     @property
     def _is_at_rest(self) -> bool:
         """True if the plan is empty and no weight changes with time."""
-        weights, plan = self.loop.controller.weighting.weights, self.loop.controller.planner.planned.plan
+        weights, plan = self.loop.reconciler.weighting.weights, self.loop.reconciler.planner.planned.plan
         has_to_look = any(each.ramp.since or each.panic_mode.is_on for each in weights.values())
         return plan == Nothing() and not has_to_look
 
     def _skip_looks(self, until: float) -> None:
         """Skip regular observations of an unchanged HAProxy until the next event, except for the last one."""
-        look = self.loop.controller.next_look
+        look = self.loop.reconciler.polls
         interval_s = max(SHORTEST_STEP_S, look.due_at - self.loop.now)
         look.due_at += max(0.0, until - look.due_at) // interval_s * interval_s
 
@@ -279,7 +279,7 @@ async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterato
         yield World(cluster, found)
     finally:
         for balancer in found:
-            await balancer.loop.controller.file_sync.end()
+            await balancer.loop.reconciler.deployer.close()
 
 
 def _balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Balancer:

@@ -20,13 +20,11 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile import parts as loop_parts
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.observer import MIN_SERVERS
-from rosterd.reconcile.parts import Dependencies
 from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.reporter import report_of
 from rosterd.reconcile.weighting import OwnCheck, passes
 from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps
@@ -174,13 +172,11 @@ class Loop:
             combine_in_process,
             self.clock,
         )
-        parts = loop_parts.Loop(
+        self.reconciler = Reconciler(
             Dependencies(
-                pid=1,
                 edits=self.edits,
                 good_template=GoodTemplate(self.directory),
                 renderer=IncrementalRenderer(self.renderer),
-                file=self.file,
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),
                 notifier=Notifier(self.environ, 1, self.clock),
@@ -194,8 +190,6 @@ class Loop:
                 steps=self.steps,
             )
         )
-        self.controller, self.inbox, self.parts = parts.controller, parts.inbox, parts
-        self.lone_servers = parts.lone_servers
 
     def _record(self, outcome: Outcome, now: float) -> None:
         if not self.decisions or self.decisions[-1][0] is not outcome:
@@ -208,20 +202,20 @@ class Loop:
 
     def report(self) -> Report:
         """Return the state of the loop."""
-        return report_of(self.parts)
+        return self.reconciler.report()
 
     def members(self, *records: MemberRecord, health_score: int = 0, agent: bytes = b"") -> None:
         """Report these members as the newest reply of the agent, whose own member has the name `agent`."""
-        if self.controller.agent.reachability.error:
-            self.inbox.agent_reached()
-        self.inbox.snapshot_read(Snapshot(records=records, health_score=health_score, agent=agent))
+        if self.reconciler.agent.reachability.error:
+            self.reconciler.agent_listener.agent_reached()
+        self.reconciler.agent_listener.snapshot_read(Snapshot(records=records, health_score=health_score, agent=agent))
 
     async def turns(self, number: int, step_s: float = 0.1) -> None:
         """Make turns, with a step of the clock before each; an update of the file ends before the next one."""
         for _ in range(number):
             self.now += step_s
-            await self.controller.turn()
-            await self.controller.file_sync.settle()
+            await self.reconciler.reconcile()
+            await self.reconciler.deployer.wait_for_file()
 
 
 def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLATE) -> ConfigRevision:
@@ -252,5 +246,5 @@ async def loop_beside_haproxy(
     try:
         yield loop
     finally:
-        await loop.controller.file_sync.end()
+        await loop.reconciler.deployer.close()
         await haproxy.stop()

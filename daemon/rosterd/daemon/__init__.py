@@ -30,17 +30,16 @@ from rosterd.daemon.admin_interface import admin_interface
 from rosterd.daemon.lifecycle import Part, handling_signals, kept_running, notify_alive, run_until_stopped
 from rosterd.daemon.wiring import (
     balancer_states,
+    build_dependencies,
     build_edits,
     build_old_workers,
-    build_surroundings,
     serf_parts,
     subscription,
 )
 from rosterd.errors import StateDirTaken
 from rosterd.proxy.runtime_relay import RuntimeRelay
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.parts import Loop
-from rosterd.reconcile.reporter import report_of
+from rosterd.reconcile.reconciler import Reconciler
 from rosterd.recording.recorder import DiskRing, FlightRecorder
 from rosterd.settings import ProxySettings, SerfSettings, Settings, ignored_variables, split_host_port
 from rosterd.system.event_loop import EventLoop, short_collections
@@ -91,61 +90,62 @@ async def _run(settings_file: Path | None, settings: Settings, process: _Process
     watcher = Watcher()
     flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
     edits = await build_edits(settings_file, settings, renderer, watcher.follow)
-    around = build_surroundings(settings, edits, renderer, process.id, flight_recorder.note)
-    loop, metrics = Loop(around), around.journal.metrics
-    old_workers = build_old_workers(settings.proxy, edits.rollout, loop.haproxy, metrics)
+    deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
+    reconciler, metrics = Reconciler(deps), deps.journal.metrics
+    old_workers = build_old_workers(settings.proxy, edits.rollout, reconciler.haproxy, metrics)
     stop = asyncio.Event()
     async with contextlib.AsyncExitStack() as stack:
-        stack.enter_context(handling_signals(stop, loop.inbox))
+        stack.enter_context(handling_signals(stop, reconciler))
         readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
-        insight = _insight(settings.serf, loop, process.history, metrics, readers)
-        await stack.enter_async_context(admin_interface(settings.admin, insight))
+        sources = _data_sources(settings.serf, reconciler, process.history, metrics, readers)
+        await stack.enter_async_context(admin_interface(settings.admin, sources))
         _lock(settings.proxy.state_dir, stack)
-        around.file.recover()  # no other daemon runs, so files left beside it do not belong to one
+        deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
         stack.enter_context(watcher.watching(edits.note))
         edits.look_again()  # the first turn reports a broken template, even if the last good one is used
         _keep_pauses_short(process.selector, metrics, stack)
         _log_start(settings_file, settings)
-        addresses = LocalAddresses(loop.inbox.addresses_read)
+        addresses = LocalAddresses(reconciler.agent_listener.addresses_read)
         addresses.look()
         parts: tuple[Part, ...] = (
-            *serf_parts(settings, loop),
+            *serf_parts(settings, reconciler),
             *_runtime_relay(settings.proxy),
             addresses.run,
-            *loop.parts_beside,
-            _traffic_recorder(settings.proxy, insight).run,
+            *reconciler.watchers,
+            _traffic_recorder(settings.proxy, sources).run,
             flight_recorder.run,
             old_workers.run,
             partial(report_dropped, process.writer, metrics.log_lines_dropped),
             partial(report_omitted, process.limit, metrics.log_events_omitted),
         )
-        alive = notify_alive(around.notifier, loop.controller)
-        tasks = [subscription(settings.serf, loop).run(), alive, *map(kept_running, parts)]
-        await run_until_stopped(loop.controller, tasks, stop)
+        alive = notify_alive(deps.notifier, reconciler)
+        tasks = [subscription(settings.serf, reconciler).run(), alive, *map(kept_running, parts)]
+        await run_until_stopped(reconciler, tasks, stop)
         log.info("daemon.stopped")
 
 
-def _insight(serf: SerfSettings, loop: Loop, history: EventBuffer, metrics: Metrics, readers: Readers) -> DataSources:
+def _data_sources(
+    serf: SerfSettings, reconciler: Reconciler, history: EventBuffer, metrics: Metrics, readers: Readers
+) -> DataSources:
     """Return what the admin interface answers from."""
-    report = partial(report_of, loop)
     return DataSources(
-        report,
-        lambda: (loop.controller.version, history.count),
+        reconciler.report,
+        lambda: (reconciler.version, history.count),
         history,
         metrics,
         *readers,
-        balancers=partial(balancer_states, serf, report),
+        balancers=partial(balancer_states, serf, reconciler.report),
     )
 
 
-def _traffic_recorder(proxy: ProxySettings, insight: DataSources) -> TrafficRecorder:
+def _traffic_recorder(proxy: ProxySettings, sources: DataSources) -> TrafficRecorder:
     return TrafficRecorder(
-        history=insight.traffic_history,
-        events=insight.history,
-        report=insight.report,
+        history=sources.traffic_history,
+        events=sources.history,
+        report=sources.report,
         socket=HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S),
         clock=time.monotonic,
-        metrics=insight.metrics,
+        metrics=sources.metrics,
     )
 
 

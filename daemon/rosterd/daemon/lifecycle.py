@@ -12,8 +12,7 @@ from typing import Any, TypeAlias
 
 import structlog
 
-from rosterd.reconcile.controller import Controller
-from rosterd.reconcile.inbox import Inbox
+from rosterd.reconcile.reconciler import Reconciler
 from rosterd.system.sd_notify import Notifier
 
 log = structlog.get_logger(__name__)
@@ -23,7 +22,7 @@ SECOND_SIGNAL_AFTER_S = 0.5
 
 
 @contextlib.contextmanager
-def handling_signals(stop: asyncio.Event, inbox: Inbox) -> Iterator[None]:
+def handling_signals(stop: asyncio.Event, reconciler: Reconciler) -> Iterator[None]:
     """Handle signals: SIGTERM and SIGINT stop, SIGHUP rereads settings and template, SIGUSR1 overrides the guard.
 
     The handlers are set by Python's `signal` module and not by the event loop: a second SIGTERM or SIGINT ends the
@@ -50,8 +49,8 @@ def handling_signals(stop: asyncio.Event, inbox: Inbox) -> Iterator[None]:
     handlers: dict[signal.Signals, Callable[[int, object], None]] = {
         signal.SIGTERM: stop_or_end,
         signal.SIGINT: stop_or_end,
-        signal.SIGHUP: in_loop(inbox.reread),
-        signal.SIGUSR1: in_loop(inbox.override_guard),
+        signal.SIGHUP: in_loop(reconciler.reread),
+        signal.SIGUSR1: in_loop(reconciler.override_guard),
     }
     for number, handler in handlers.items():
         signal.signal(number, handler)
@@ -70,17 +69,17 @@ RESTART_S = 1.0
 """How long a part rests after a bug."""
 
 STOP_WITHIN_S = 4.0
-"""How long the controller's turn in progress may take after a stop signal."""
+"""How long the reconciler's turn in progress may take after a stop signal."""
 
 PARTS_END_WITHIN_S = 1.0
 """How long the daemon waits for cancelled parts; they end at once, and none of them prevents the daemon's end."""
 
 
 async def run_until_stopped(
-    controller: Controller, parts_beside: Iterable[Coroutine[Any, Any, None]], stop: asyncio.Event
+    reconciler: Reconciler, parts_beside: Iterable[Coroutine[Any, Any, None]], stop: asyncio.Event
 ) -> None:
-    """Run the controller and the other parts. A part that ends by itself stops the daemon, which raises its error."""
-    loop_task = asyncio.create_task(controller.run(stop), name="controller")
+    """Run the reconciler and the other parts. A part that ends by itself stops the daemon, which raises its error."""
+    loop_task = asyncio.create_task(reconciler.run(stop), name="reconciler")
     stopped = asyncio.create_task(stop.wait(), name="stop")
     parts = [loop_task, *(asyncio.create_task(part) for part in parts_beside)]
     try:
@@ -103,12 +102,12 @@ async def kept_running(part: Part) -> None:
         await asyncio.sleep(RESTART_S)
 
 
-async def notify_alive(notifier: Notifier, controller: Controller) -> None:
-    """Notify the service manager's watchdog, at its interval, that the controller runs; without one, do nothing."""
+async def notify_alive(notifier: Notifier, reconciler: Reconciler) -> None:
+    """Notify the service manager's watchdog, at its interval, that the reconciler runs; without one, do nothing."""
     if not notifier.alive_every_s:
         await asyncio.Event().wait()
     while True:
-        if controller.turns():
+        if reconciler.is_alive:
             notifier.alive()
         await asyncio.sleep(notifier.alive_every_s)
 

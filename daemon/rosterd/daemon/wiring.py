@@ -33,10 +33,9 @@ from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.old_workers import OldWorkers
-from rosterd.reconcile.parts import Dependencies, Loop
 from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.reporter import report_of
 from rosterd.reconcile.state import HAProxyState
 from rosterd.serf import balancer_query, server_use_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
@@ -68,7 +67,7 @@ async def build_edits(
     return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit, vet)
 
 
-def build_surroundings(
+def build_dependencies(
     settings: Settings, edits: Edits, renderer: Renderer, process_id: str, record: Callable[[Outcome, float], None]
 ) -> Dependencies:
     """Build what the loop works with. Nothing is started, read or asked."""
@@ -77,11 +76,9 @@ def build_surroundings(
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
     file = ConfigFile(proxy.config_file, proxy.state_dir)
     return Dependencies(
-        pid=pid,
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir),
         renderer=IncrementalRenderer(renderer),
-        file=file,
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
         installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock),
         notifier=Notifier(os.environ, pid, clock),
@@ -104,18 +101,18 @@ def build_old_workers(proxy: ProxySettings, rollout: Rollout, haproxy: HAProxySt
     return OldWorkers(master, stops, lambda: haproxy.running.pid if haproxy.running else None, metrics, time.monotonic)
 
 
-def balancer_answers(loop: Loop, master: Master) -> Mapping[str, Answer]:
+def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Answer]:
     """Return the function that answers each query, by the name of the query."""
 
     async def state(_: bytes) -> bytes:
-        now = report_of(loop)  # here, since the loop changes what it reads
+        now = reconciler.report()  # here, since the loop changes what it reads
         # With thousands of servers the digests take a while, so a thread makes them.
         return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(now)))
 
     async def close(name: str, services: Sequence[str]) -> None:
-        names = server_names(report_of(loop), name)
+        names = server_names(reconciler.report(), name)
         for worker in await read_workers(master, names, services):
-            wanted = wanted_servers(report_of(loop), names, services)
+            wanted = wanted_servers(reconciler.report(), names, services)
             busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
             if servers := busy.keys() - wanted:
                 await close_sessions(master, worker, servers)
@@ -124,18 +121,18 @@ def balancer_answers(loop: Loop, master: Master) -> Mapping[str, Answer]:
 
     async def use(payload: bytes, *, closes: bool = False) -> bytes:
         name, services = server_use_query.asked_in(payload)
-        if reasons := report_of(loop).not_ready:
+        if reasons := reconciler.report().not_ready:
             return server_use_query.refusal_of("; ".join(reasons))
         try:
             if closes:
                 await close(name, services)
-            workers = await read_workers(master, server_names(report_of(loop), name), services)
+            workers = await read_workers(master, server_names(reconciler.report(), name), services)
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
-        contents = loop.decider.outcome.desired.contents if loop.decider.outcome else None
-        proxy = loop.rollout.last_good_or_candidate.settings.proxy
+        contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
+        proxy = reconciler.rollout.last_good_or_candidate.settings.proxy
         timing = CheckTiming(contents.options if contents else {}, proxy.server_timeout_s)
-        return server_use_query.answer_of(use_of(report_of(loop), timing, workers, name, services))
+        return server_use_query.answer_of(use_of(reconciler.report(), timing, workers, name, services))
 
     return {balancer_query.QUERY: state, server_use_query.QUERY: use, server_use_query.CLOSE: partial(use, closes=True)}
 
@@ -144,24 +141,24 @@ BALANCERS_WITHIN_S = 2.0
 """How long other balancers may take to answer a query; on a network that is well they need some tenths of a second."""
 
 
-def subscription(serf: SerfSettings, loop: Loop) -> Subscription:
+def subscription(serf: SerfSettings, reconciler: Reconciler) -> Subscription:
     """Return the part that follows the members. It ends if the agent refuses the auth key at the start."""
     return Subscription(
         address=serf.host_port,
         auth_key=serf.plain_auth_key,
         timing=_timing(serf),
-        listener=loop.inbox,
+        listener=reconciler.agent_listener,
         rng=random.SystemRandom(),
     )
 
 
-def serf_parts(settings: Settings, loop: Loop) -> Iterator[Part]:
+def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
     """Yield the other parts that talk to the Serf agent, each with connections of its own."""
     serf, timing = settings.serf, _timing(settings.serf)
     auth_key = serf.plain_auth_key
 
     def latest_snapshot() -> Snapshot | None:
-        return loop.agent.snapshot
+        return reconciler.agent.snapshot
 
     yield AntiEntropy(
         address=serf.host_port,
@@ -174,7 +171,7 @@ def serf_parts(settings: Settings, loop: Loop) -> Iterator[Part]:
     yield BalancerResponder(
         address=serf.host_port,
         auth_key=auth_key,
-        answers=balancer_answers(loop, impatient_master(settings.proxy)),
+        answers=balancer_answers(reconciler, impatient_master(settings.proxy)),
         waits=(serf.backoff_first_s, serf.backoff_max_s),
         rng=random.SystemRandom(),
     ).run

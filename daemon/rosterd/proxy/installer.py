@@ -23,7 +23,6 @@ from typing import Protocol, TypeVar
 import structlog
 
 from rosterd.errors import ConfigFileError, ProxyError, ReloadFailed, ReloadPostponed
-from rosterd.model import Running
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.kept_state import LastState, kept_counters, kept_health
@@ -90,9 +89,9 @@ class Installer:
     """Writes a text to the file and has HAProxy load it. One call at a time: its owner awaits each call."""
 
     def __init__(self, file: ConfigFile, checker: ChecksConfig, master: Master, clock: Callable[[], float]) -> None:
-        self._file = file
+        self.file = file
         self._checker = checker
-        self._master = master
+        self.master = master
         self._clock = clock
         self._reader = FileReader()
         self._rejecting = asyncio.Lock()
@@ -115,30 +114,30 @@ class Installer:
         listeners that `aside` does not have are closed with the first reload. The worker that runs `aside` does not
         count as an old worker.
         """
-        before = self._file.read()
+        before = self.file.read()
         await self._reload(aside, max_old_workers)
         try:
             applied = await self._reload(text, max_old_workers + 1)
         except ProxyError as failure:
-            if self._file.read() == aside:
+            if self.file.read() == aside:
                 await self._restore(before, failure)
             raise
         await self.confirm(text)
         return applied
 
     async def _reload(self, text: str, max_old_workers: int) -> Applied:
-        before = self._file.read()
+        before = self.file.read()
         processes = await self.ready_processes(max_old_workers)
         await self._check_start(text, processes.version)
         followed = await self.follow(text)
-        tail = self._master.stderr_tail()
+        tail = self.master.stderr_tail()
         started = self._clock()
         try:
             async with (
-                kept_health(self._master, self._file, processes, text) as last_state,
-                kept_counters(self._master, self._file, processes, text),
+                kept_health(self.master, self.file, processes, text) as last_state,
+                kept_counters(self.master, self.file, processes, text),
             ):
-                proof = await self._master.reload(processes)
+                proof = await self.master.reload(processes)
         except ProxyError as failure:
             await self._restore(before, failure)
             if isinstance(failure, ReloadFailed) and lacks_reason(failure):
@@ -153,7 +152,7 @@ class Installer:
 
     async def ready_processes(self, max_old_workers: int) -> Processes:
         """Return HAProxy's processes. Raises `ReloadPostponed` while `max_old_workers` old workers still run."""
-        processes = await self._master.processes()
+        processes = await self.master.processes()
         if len(processes.old_workers) >= max_old_workers:
             raise ReloadPostponed(
                 f"{len(processes.old_workers)} of at most {max_old_workers} old workers still finish their connections"
@@ -167,40 +166,26 @@ class Installer:
         thread, and these checks pass: the reload shows whether HAProxy can start. The listeners are always checked, and
         never by a thread that may be late: its trial binds would take the ports from HAProxy.
         """
-        seen_by, shown_as = self._master.process_context(), self._file.path
+        seen_by, shown_as = self.master.process_context(), self.file.path
         needs = await asyncio.to_thread(needs_of, text)
         with suppress(FilesHang):
             await self._reader.run(partial(try_paths_and_rights, needs, seen_by, version, shown_as))
         # It may read all connections of the machine.
-        await _to_its_end(lambda: try_new_listeners(needs, self._file.known_good(), seen_by, shown_as))
+        await _to_its_end(lambda: try_new_listeners(needs, self.file.known_good(), seen_by, shown_as))
 
     @property
     def has_good(self) -> bool:
         """True if HAProxy was ever proven to run a text of the daemon, or if the copy of that text cannot be read."""
         try:
-            return self._file.read_good() is not None
+            return self.file.read_good() is not None
         except ConfigFileError:
             return True
-
-    async def processes(self) -> Processes | None:
-        """Return the processes that HAProxy's master lists; None if the master does not answer."""
-        try:
-            return await self._master.processes()
-        except ProxyError:
-            return None
-
-    async def observe(self) -> Running | None:
-        """Return the observed state of the newest worker, by way of the master; None if none of them answers."""
-        try:
-            return await self._master.observe()
-        except ProxyError:
-            return None
 
     async def keep_rejected(self, text: str) -> Path | None:
         """Keep a rejected text beside the file, and return its path; None if it cannot be written."""
         try:
             async with self._rejecting:  # the loop, and an update of the file beside it, may both have one
-                return await _to_its_end(partial(self._file.keep_rejected, text))
+                return await _to_its_end(partial(self.file.keep_rejected, text))
         except ConfigFileError as error:
             log.warning("config.backup_failed", error=str(error))
             return None
@@ -210,13 +195,13 @@ class Installer:
 
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError` before anything has changed.
         """
-        if text == self._file.read():
-            warnings, check_s = await self._check(self._file.path)
+        if text == self.file.read():
+            warnings, check_s = await self._check(self.file.path)
             return Followed(warnings, check_s, install_s=0.0)
         async with self._candidate(text) as candidate:
             warnings, check_s = await self._check(candidate)
             started = self._clock()
-            await _to_its_end(lambda: self._file.install(candidate))
+            await _to_its_end(lambda: self.file.install(candidate))
             return Followed(warnings, check_s, self._clock() - started)
 
     async def check(self, text: str) -> tuple[str, ...]:
@@ -230,10 +215,10 @@ class Installer:
 
     async def confirm(self, text: str) -> None:
         """Keep `text`, which HAProxy is proven to run, as the last known good text. Does nothing if it already is."""
-        if self._file.is_marked(text):
+        if self.file.is_marked(text):
             return
         try:
-            await _to_its_end(lambda: self._file.mark_good(text))
+            await _to_its_end(lambda: self.file.mark_good(text))
         except ConfigFileError as error:
             # HAProxy runs the text and the file has it: without the copy the reload has succeeded all the same.
             log.warning("config.backup_failed", error=str(error))
@@ -241,20 +226,20 @@ class Installer:
     @asynccontextmanager
     async def _candidate(self, text: str) -> AsyncIterator[Path]:
         """Write a candidate, and remove it at the end."""
-        writing = asyncio.ensure_future(asyncio.to_thread(self._file.write_candidate, text))
+        writing = asyncio.ensure_future(asyncio.to_thread(self.file.write_candidate, text))
         try:
             yield await asyncio.shield(writing)
         finally:
             await asyncio.wait({writing})  # a thread cannot be cancelled
             if writing.exception() is None:
-                self._file.discard(writing.result())
+                self.file.discard(writing.result())
 
     async def _check(self, path: Path) -> tuple[tuple[str, ...], float]:
         """Return HAProxy's warnings about the file at `path`, and the seconds that the check took."""
         started = self._clock()
-        seen_by = self._master.process_context()
+        seen_by = self.master.process_context()
         directory = None if seen_by is None else seen_by.directory
-        warnings = await self._checker.check(path, shown_as=self._file.path, directory=directory)
+        warnings = await self._checker.check(path, shown_as=self.file.path, directory=directory)
         return warnings, self._clock() - started
 
     async def _restore(self, before: str | None, failure: ProxyError) -> None:
@@ -264,14 +249,14 @@ class Installer:
         except ConfigFileError as error:
             raise ConfigFileError(f"{failure}; and the last good file could not be put back: {error}") from failure
         if is_restored:
-            log.info("config_file.restored", path=str(self._file.path))
+            log.info("config_file.restored", path=str(self.file.path))
 
     def _put_back(self, before: str | None) -> bool:
         """Write the text to restore; False if there is none."""
-        good = self._file.read_good()
+        good = self.file.read_good()
         text = before if good is None else good
         if text is not None:
-            self._file.write(text)
+            self.file.write(text)
         return text is not None
 
 

@@ -107,7 +107,7 @@ class Decider:
         membership.take_template_servers(self._template_server_keys())
 
     @property
-    def by_hand(self) -> Mapping[ServerKey, AdminState]:
+    def overrides(self) -> Mapping[ServerKey, AdminState]:
         """The manual states of the services' servers; other backends, and what their lines say, are the template's.
 
         With reloads alone a new worker cannot be put into a drain, which ends with the worker.
@@ -127,9 +127,8 @@ class Decider:
         return frozenset(service.name for each in blueprints for service in each.settings.services)
 
     @property
-    def table(self) -> Table:
-        """The members that the next decision is about."""
-        return self._membership.table
+    def server_count(self) -> int:
+        return sum(map(len, self.served.values()))
 
     @property
     def own_address(self) -> Address | None:
@@ -213,7 +212,7 @@ class Decider:
             answering=haproxy.answering,
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
-            by_hand=self.by_hand,
+            by_hand=self.overrides,
             damped_until=members.damped_until(limits, now),
             strictly_damped_until=members.strictly_damped_until(limits, now),
             own=blueprint.listens_at(self._own_addresses),

@@ -272,7 +272,7 @@ class Journal:
         self._trace.add_word(word, self._clock())
         self.metrics.woken(word)
 
-    def turn(self) -> None:
+    def begin_pass(self) -> None:
         """Begin a turn: its events belong to the present trace, if that has begun."""
         structlog.contextvars.clear_contextvars()
         if self._trace.has_begun:
@@ -283,17 +283,17 @@ class Journal:
         self._trace.add_word(word, self._clock())
         structlog.contextvars.bind_contextvars(trace=self._trace.id)
 
-    def settle(self) -> None:
+    def end_trace(self) -> None:
         """End the trace: HAProxy has converged."""
         if self._trace.has_begun:
             self._trace = next(self._traces)
 
-    def part(self) -> Trace:
+    def detach_trace(self) -> Trace:
         """Take the present trace out, for a reload; later wake-ups belong to the next one."""
         trace, self._trace = self._trace, next(self._traces)
         return trace
 
-    def take_back(self, trace: Trace) -> None:
+    def resume_trace(self, trace: Trace) -> None:
         """Continue a trace whose reload has failed or waits, together with the wake-ups since."""
         trace.absorb(self._trace)
         self._trace = trace
@@ -308,9 +308,7 @@ class Journal:
         self.metrics.changed(changes)
         log_member_changes(changes)
 
-    def manual_states_changed(
-        self, before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]
-    ) -> None:
+    def overrides_changed(self, before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
         """Log the states that were set or cleared manually on HAProxy."""
         if before.keys() != after.keys():
             self.begin("poll")

@@ -1,9 +1,9 @@
-"""Polls what HAProxy runs, and follows whether it responds."""
+"""The observe stage: the Serf agent's replies are pushed to `AgentListener`, and `Observer` polls HAProxy."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -12,78 +12,160 @@ from pathlib import Path
 
 import structlog
 
-from rosterd.errors import ProxyError
-from rosterd.model import Action, Running, RunningServer, ServerKey, Wait
+from rosterd.errors import ProxyError, SerfError
+from rosterd.model import Action, Address, Running, RunningServer, ServerKey, Snapshot, Wait
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
-from rosterd.proxy.runtime_api.master import Processes
+from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, status_question, statuses_in
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.health import Transitions
+from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.state import HAProxyState, Membership, Silence
+from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
 from rosterd.system.event_loop import LongSteps, next_time
+from rosterd.telemetry.metrics import Metrics
+from rosterd.telemetry.trace import Word
 
 log = structlog.get_logger(__name__)
 
-# When HAProxy is read next, and which of its servers. Pure: every method takes `now` (monotonic seconds).
-#
-# - Without a reason, all servers are read at the interval of the settings, and for a small share of the time at most.
-# - While the effect of an action is awaited, HAProxy is read often, and less often the longer that takes. Among many
-#   servers only those are read that the loop has changed or waits for.
-# - A HAProxy that does not answer is looked for often.
+ABSENT_POLL_S = 0.25
 
-LOOK_AGAIN_S = 0.25
-"""Time between two attempts to reach an absent HAProxy."""
+EFFECT_POLL_S = 0.003
+"""Delay of the first poll after an action. Later ones back off, up to `MAX_EFFECT_POLL_S`."""
+FIRST_CHECK_POLL_S = 0.01
+"""The same if only first checks are awaited, after which HAProxy needs no further command."""
+MAX_EFFECT_POLL_S = 0.25
+EFFECT_POLL_GROWTH = 1.5
 
-QUICK_LOOK_S = 0.003
-CHECK_LOOK_S = 0.01
-SLOWEST_QUICK_LOOK_S = 0.25
-QUICK_LOOKS_GROW = 1.5
-LOOK_SHARE = 2.0
-"""The first look after an action comes after `QUICK_LOOK_S`, and after `CHECK_LOOK_S` if only first checks are awaited:
-HAProxy then needs no further command. Each next look comes later by this factor, up to the slowest; between two looks
-lies at least `LOOK_SHARE` times what the last one took."""
+MIN_PAUSE_FACTOR = 2.0
+"""The pause between two polls is at least this many times the duration of the last one."""
 
-MAX_SHARE_OF_ALL = 0.02
-SLOWEST_LOOK_AT_ALL_S = 5.0
-"""Without a reason to look, all servers are read for at most this share of the time, but at least this often."""
+MAX_IDLE_SHARE = 0.02
+MAX_FULL_POLL_S = 5.0
+"""Routine full polls take at most this share of the time, but come at least this often."""
 
 MIN_SERVERS = 200
-"""Below this number, all servers are read each time: that takes a thousandth of a second."""
+"""Below this number a full poll takes a millisecond, so partial ones are not worth it."""
+
+SETTLE_WITHIN_S = 1.0
+SETTLE_STEP_S = 0.005
+"""How long the old worker may still respond on the runtime socket after a reload, and how often to try again."""
+
+STOPPING = "; HAProxy is being stopped, and ends with the last request that runs"
+
+
+class AgentListener:
+    """Stores what the Serf agent and the kernel report, and wakes the loop. The only writer of `AgentState`."""
+
+    def __init__(
+        self, agent: AgentState, metrics: Metrics, wake: Callable[[Word], object], clock: Callable[[], float]
+    ) -> None:
+        self._agent = agent
+        self._metrics = metrics
+        self._wake = wake
+        self._clock = clock
+
+    def snapshot_read(self, snapshot: Snapshot) -> None:
+        if snapshot != self._agent.snapshot:
+            self._agent.snapshot = snapshot
+            self._wake("agent")
+
+    def agent_reached(self) -> None:
+        now = self._clock()
+        log.info("agent.reached", after_s=round(now - self._agent.reachability.since, 3))
+        self._agent.reachability.answers(now)
+        self._metrics.agent_reached()
+        self._wake("agent")
+
+    def agent_joins(self) -> None:
+        self._agent.joins = True
+
+    def agent_lost(self, error: SerfError) -> None:
+        now, reachability = self._clock(), self._agent.reachability
+        if not reachability.fails(now, str(error)):
+            return
+        if reachability.may_still_start(now):
+            log.info("agent.waiting", error=str(error))
+        else:
+            log.warning("agent.lost", error=str(error), effect="the last known members stay in force")
+
+    def addresses_read(self, addresses: frozenset[Address]) -> None:
+        """Take this machine's addresses: a member at one of them may claim a port that the balancer listens on."""
+        self._agent.machine = addresses
+        self._wake("machine")
 
 
 class PollSchedule:
-    """The next look at one HAProxy. The observer notes each look; the parts that need a result request one."""
+    """When HAProxy is polled next, and for which servers.
+
+    All servers are polled at the configured interval. While the effect of an action is awaited, polls come quickly and
+    then back off; in a large cluster these cover only the servers concerned.
+    """
 
     def __init__(self, now: float, min_servers: int = MIN_SERVERS) -> None:
-        """Make the first look due now. From `min_servers` on, single servers may be read."""
         self.due_at = now
-        """When the next look is due."""
-        self._all_due_at = now
+        self._full_due_at = now
         self._min_servers = min_servers
-        self._quick_s = QUICK_LOOK_S
+        self._effect_s = EFFECT_POLL_S
         self._took_s = 0.0
         self._awaited: tuple[ServerKey, ...] = ()
 
-    # --- which servers ---------------------------------------------------------------------------------------------
-
     def servers(self, running: Running | None, now: float) -> PartialQuery | None:
-        """Return the question for the servers that the loop waits for; None if all servers are to be read."""
-        return None if now >= self._all_due_at else self._some_servers(running)
+        """Return the query for the awaited servers; None for a full poll."""
+        return None if now >= self._full_due_at else self._partial_query(running)
 
     def servers_after(
         self, running: Running | None, actions: Sequence[Action], waits: Sequence[Wait]
     ) -> PartialQuery | None:
-        """Return the question for the servers that these actions change, and that the loop waits for from now on.
-
-        Returns None if all servers are to be read.
-        """
+        """Await `waits` from now on, and return the query that reads back `actions`; None for a full poll."""
         self._awaited = tuple((wait.service, wait.name) for wait in waits)
-        return self._some_servers(running, actions)
+        return self._partial_query(running, actions)
 
-    def _some_servers(self, running: Running | None, actions: Sequence[Action] = ()) -> PartialQuery | None:
+    def note(
+        self, running: Running | None, some: PartialQuery | None, *, took_s: float, interval_s: float, now: float
+    ) -> None:
+        """Note a poll of all or `some` servers, and schedule the next routine one."""
+        self._took_s = took_s
+        if running is None:
+            self._full_due_at = now + min(interval_s, ABSENT_POLL_S)
+        elif some is None:
+            affordable_s = min(ceil(took_s / MAX_IDLE_SHARE), MAX_FULL_POLL_S)
+            self._full_due_at = next_time(now, max(interval_s, affordable_s))
+        self.due_at = self._full_due_at
+
+    def request(self, now: float) -> None:
+        """Poll soon for an awaited effect; each call waits longer."""
+        self.due_at = min(self.due_at, now + max(self._effect_s, self._pause_s(MIN_PAUSE_FACTOR)))
+        self._effect_s = min(MAX_EFFECT_POLL_S, self._effect_s * EFFECT_POLL_GROWTH)
+
+    def request_for_checks(self, now: float) -> None:
+        """Poll when the first checks that were just enabled should have finished."""
+        self._effect_s = FIRST_CHECK_POLL_S
+        self.request(now)
+
+    def expect_effect(self) -> None:
+        """Reset the back-off of `request`."""
+        self._effect_s = EFFECT_POLL_S
+
+    def request_now(self, now: float) -> None:
+        """Poll all servers at once."""
+        self.due_at = self._full_due_at = now
+
+    def request_within(self, seconds: float, now: float) -> None:
+        """Poll all servers within this time, or later if a poll takes long."""
+        self._request_full(now + max(seconds, self._pause_s(MIN_PAUSE_FACTOR)))
+
+    def request_in_quiet(self, seconds: float, running: Running | None, now: float) -> None:
+        """Poll all servers within this time, as far as `MAX_IDLE_SHARE` allows.
+
+        Few servers are exempt: if their poll takes long, the machine is busy, and the poll matters all the more.
+        """
+        is_cheap = running is None or self._has_few_servers(running)
+        self._request_full(now + max(seconds, 0.0 if is_cheap else self._pause_s(1 / MAX_IDLE_SHARE)))
+
+    def _partial_query(self, running: Running | None, actions: Sequence[Action] = ()) -> PartialQuery | None:
         if running is None or self._has_few_servers(running) or len(actions) > MAX_ASKED:
             return None
         return PartialQuery.of(running, self._awaited, actions)
@@ -91,200 +173,152 @@ class PollSchedule:
     def _has_few_servers(self, running: Running) -> bool:
         return sum(map(len, running.backends.values())) < self._min_servers
 
-    # --- when ------------------------------------------------------------------------------------------------------
-
-    def note(
-        self, running: Running | None, some: PartialQuery | None, *, took_s: float, interval_s: float, now: float
-    ) -> None:
-        """Note what a look at all or `some` servers has found, and make the next one due after the interval."""
-        self._took_s = took_s
-        if running is None:
-            self._all_due_at = now + min(interval_s, LOOK_AGAIN_S)
-        elif some is None:
-            longest_s = min(ceil(took_s / MAX_SHARE_OF_ALL), SLOWEST_LOOK_AT_ALL_S)
-            self._all_due_at = next_time(now, max(interval_s, longest_s))
-        self.due_at = self._all_due_at
-
-    def request_now(self, now: float) -> None:
-        """Have all servers read now, after an error or a change by another hand."""
-        self.due_at = self._all_due_at = now
-
-    def request(self, now: float) -> None:
-        """Request a look soon, since an effect is awaited; each call waits longer."""
-        self.due_at = min(self.due_at, now + max(self._quick_s, self._rest_s(LOOK_SHARE)))
-        self._quick_s = min(SLOWEST_QUICK_LOOK_S, self._quick_s * QUICK_LOOKS_GROW)
-
-    def request_for_checks(self, now: float) -> None:
-        """Request a look when first checks that have just been enabled should have ended."""
-        self._quick_s = CHECK_LOOK_S
-        self.request(now)
-
-    def expect_effect(self) -> None:
-        """Begin with the shortest wait again: HAProxy has changed, and an effect may follow soon."""
-        self._quick_s = QUICK_LOOK_S
-
-    def request_within(self, seconds: float, now: float) -> None:
-        """Have all servers read within this time, or later if a look takes long."""
-        self._request_all(now + max(seconds, self._rest_s(LOOK_SHARE)))
-
-    def request_in_quiet(self, seconds: float, running: Running | None, now: float) -> None:
-        """Have all servers read within this time, or later where all looks together would take too much of the time.
-
-        With few servers a look costs next to nothing. If it takes long, the machine is busy, and the look is needed all
-        the more.
-        """
-        is_cheap = running is None or self._has_few_servers(running)
-        self._request_all(now + max(seconds, 0.0 if is_cheap else self._rest_s(1 / MAX_SHARE_OF_ALL)))
-
-    def _rest_s(self, factor: float) -> float:
+    def _pause_s(self, factor: float) -> float:
         """Return a pause in proportion to the last poll, bounded because HAProxy may have stalled during it."""
-        return min(factor * self._took_s, SLOWEST_LOOK_AT_ALL_S)
+        return min(factor * self._took_s, MAX_FULL_POLL_S)
 
-    def _request_all(self, at: float) -> None:
-        self.due_at = self._all_due_at = min(self.due_at, at)
-
-
-# Reads what HAProxy runs, and follows whether it answers. `PollSchedule` says when that is due.
-#
-# The observer is the owner of `HAProxyState`. An answer is complete or counts as none: after an error, what HAProxy
-# runs
-# is unknown until the next good answer.
-
-SETTLE_WITHIN_S = 1.0
-SETTLE_STEP_S = 0.005
-"""How long the runtime socket may still be the old worker's after a proven reload, and how often that is asked. A slow
-answer gets more: two of its deadlines."""
-
-STOPPING = "; HAProxy is being stopped, and ends with the last request that runs"
-"""What is added to an error while the worker says so."""
+    def _request_full(self, at: float) -> None:
+        self.due_at = self._full_due_at = min(self.due_at, at)
 
 
 class Observer:
-    """Reads one HAProxy."""
+    """Polls HAProxy. The only writer of `HAProxyState`: after an error, what runs is unknown until the next poll."""
 
-    def __init__(  # noqa: PLR0913  each is a part of the loop, or a way to HAProxy
+    def __init__(  # noqa: PLR0913  three states, two sockets, and the loop's services
         self,
         *,
         haproxy: HAProxyState,
         membership: Membership,
         transitions: Transitions,
-        next_look: PollSchedule,
+        schedule: PollSchedule,
         runtime: HAProxySocket,
-        news: Callable[[], object],
+        master: Master,
+        journal: Journal,
         steps: LongSteps,
-        processes: Callable[[], Awaitable[Processes | None]],
-        by_master: Callable[[], Awaitable[Running | None]],
         clock: Callable[[], float],
     ) -> None:
-        """Connect the parts; `processes` and `by_master` ask the master, `clock` is monotonic seconds."""
-        self.looked_at = clock()
-        """When HAProxy was asked for the newest answer that is known."""
-        self.answer_s = 0.0
-        """How long HAProxy took for that answer."""
+        self.polled_at = clock()
+        """When the request for the newest observation was sent."""
+        self.latency_s = 0.0
         self.silence = Silence()
-        """Whether the worker has been silent for long while the master answers."""
         self.relayed: Running | None = None
-        """What HAProxy runs as read through its master, while the file of its runtime socket is gone.
-
-        No command reaches the worker then, but its servers are known, also to a daemon that has just started.
-        """
+        """What HAProxy runs according to its master, while the runtime socket is gone and takes no commands."""
         self.was_away = False
-        """True if the last answer came from a HAProxy that had been away for longer than a reload takes."""
-        self.has_ended = False
-        """True if the last look has found that HAProxy, its master included, has ended since it last answered."""
+        """Whether the last poll ended an absence that was longer than a reload takes."""
+        self.has_exited = False
+        """Whether the last poll found that HAProxy, including its master, has exited since it last responded."""
         self.check_statuses: Mapping[ServerKey, str] = {}
         """The HTTP status that failed the last check of a server."""
         self._failing: dict[ServerKey, int] = {}
-        self._has_answered = False
+        self._has_responded = False
         self._is_awaited = False
         self._haproxy = haproxy
         self._membership = membership
         self._transitions = transitions
-        self._next_look = next_look
+        self._schedule = schedule
         self._runtime = runtime
-        self._processes = processes
-        self._news = news
+        self._master = master
+        self._journal = journal
         self._steps = steps
-        self._by_master = by_master
         self._clock = clock
 
-    async def look(self, interval_s: float) -> Running | None:
-        """Read what HAProxy runs; returns None when it does not answer. The next look is due after the interval."""
+    @property
+    def query(self) -> str:
+        """The commands of a full poll. Session counts cost extra, so they are read only for servers being removed."""
+        backends = self._haproxy.running.backends if self._haproxy.running else {}
+        leaving = ((service, backends.get(service, {}).get(name)) for service, name in self._transitions.departed)
+        return observation_of([(service, server.id) for service, server in leaving if server is not None])
+
+    async def poll(self, interval_s: float) -> Running | None:
+        """Return what HAProxy runs, or None if it does not respond, and schedule the next poll."""
         began_at = self._clock()
-        self.was_away = self.has_ended = False
-        some = self._next_look.servers(self._haproxy.running, began_at)
+        self.was_away = self.has_exited = False
+        some = self._schedule.servers(self._haproxy.running, began_at)
         try:
-            running = await observe(self._runtime, self.question, some)
+            running = await observe(self._runtime, self.query, some)
         except ProxyError as error:
             await self._miss(error)
         else:
             await self.see(running, began_at)
         now = self._clock()
-        self._next_look.note(self._haproxy.running, some, took_s=now - began_at, interval_s=interval_s, now=now)
+        self._schedule.note(self._haproxy.running, some, took_s=now - began_at, interval_s=interval_s, now=now)
         return self._haproxy.running
 
-    @property
-    def question(self) -> str:
-        """The command to send: running requests are read only while a server is being removed, since they cost more."""
-        backends = self._haproxy.running.backends if self._haproxy.running else {}
-        leaving = ((service, backends.get(service, {}).get(name)) for service, name in self._transitions.departed)
-        return observation_of([(service, server.id) for service, server in leaving if server is not None])
-
-    def forget(self) -> None:
-        """Forget what HAProxy runs: an error has left that open."""
-        self._haproxy.forget()
-
-    def see_last(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
-        """Take what a worker ran just before the reload that replaced it.
-
-        An operator may have changed a server's state since the last look, and the new worker does not know of that.
-        """
-        self._haproxy.see_last(backends, self._membership.template_servers)
-
-    def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
-        """Note the servers of each service whose weight 0 is standby, and no drain."""
-        self._haproxy.note_parked(parked)
-
-    def note_desired(self, outcome: Outcome) -> None:
-        """Restore manual states on a new worker only for servers that proven settings desire; forget all others.
-
-        With reloads alone that is all of them, since no configuration file can contain a drain.
-        """
-        manual = self._haproxy.manual
-        if outcome.blueprint.settings.proxy.apply_mode == "reload":
-            manual.restore_only(())
-        elif self._haproxy.running is not None:
-            manual.restore_only(outcome.desired.keys)
-
-    async def look_for(self, pid: int, patience_s: float) -> None:
-        """Look until the new worker answers: for a moment the old one may still answer on the runtime socket."""
+    async def wait_for_worker(self, pid: int, patience_s: float) -> None:
+        """Poll until the new worker responds: for a moment the old one may still hold the runtime socket."""
         give_up_at = self._clock() + max(SETTLE_WITHIN_S, patience_s)
         while self._clock() < give_up_at:
-            self.forget()  # otherwise the change from the old worker to ours would be logged as a restart
-            running = await self.look(SETTLE_STEP_S)
+            self.forget()  # or the change of workers would be logged as a restart
+            running = await self.poll(SETTLE_STEP_S)
             if running is not None and running.pid == pid:
                 return
             await asyncio.sleep(SETTLE_STEP_S)
         self.forget()
 
+    async def see(self, running: Running, sent_at: float) -> None:
+        """Take an observation, from a poll or from the end of a batch of commands."""
+        now, self.polled_at = self._clock(), sent_at
+        self.latency_s = now - sent_at
+        haproxy, before = self._haproxy, self._haproxy.running
+        if haproxy.reachability.error:
+            after_s = round(now - haproxy.reachability.since, 3)
+            self._journal.begin("poll")
+            log.info("proxy.reached", pid=running.pid, version=running.version, after_s=after_s)
+            self.was_away = after_s > SETTLE_WITHIN_S
+        elif before is not None and before.pid != running.pid:
+            self._journal.begin("poll")
+            log.warning("proxy.restarted", pid=running.pid, was=before.pid)
+        self.silence = Silence()
+        self.relayed = None
+        self._has_responded = True
+        changed = _changed_servers(before, running)
+        self._steps.note(len(changed))
+        members = self._membership
+        await self._steps.run(partial(haproxy.see, running, now, members.template_servers, members.own_weights))
+        await self._read_check_statuses(running, changed)
+
+    def see_last(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
+        """Take a worker's servers from just before its reload: an operator may have changed one since the last poll."""
+        self._haproxy.see_last(backends, self._membership.template_servers)
+
+    def forget(self) -> None:
+        self._haproxy.forget()
+
+    def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
+        """Note the servers of each service whose weight 0 means standby, not a drain."""
+        self._haproxy.note_parked(parked)
+
+    def note_desired(self, outcome: Outcome) -> None:
+        """Drop the overrides that a new worker should not get back: those of servers that are no longer desired.
+
+        In reload mode that is all of them, since a configuration file cannot express a drain.
+        """
+        if outcome.blueprint.settings.proxy.apply_mode == "reload":
+            self._haproxy.manual.restore_only(())
+        elif self._haproxy.running is not None:
+            self._haproxy.manual.restore_only(outcome.desired.keys)
+
     async def _miss(self, error: ProxyError) -> None:
-        """Find out what is known of a HAProxy that does not answer on its runtime socket."""
-        haproxy, now = self._haproxy, self._clock()
-        self._note_error(error, now)
+        """Ask the master about a worker that does not respond."""
+        now, relayed, processes = self._clock(), None, None
+        self._log_absence(error, now)
         is_gone = _is_gone(self._runtime.path) or isinstance(error.__cause__, ConnectionRefusedError)
-        self.relayed = await self._by_master() if is_gone else None
-        if self.relayed is None:
-            haproxy.forget()
+        if is_gone:
+            with suppress(ProxyError):
+                relayed = await self._master.observe()
+        self.relayed = relayed
+        if relayed is None:
+            self._haproxy.forget()
         else:
-            haproxy.see_by_master(self.relayed, self._membership.template_servers)
-        processes = await self._processes()
-        if self._has_answered and is_gone and processes is None:
-            self.has_ended, self._has_answered = True, False
-        # A worker that is being stopped listens nowhere. Another one in its place would undo the stop.
+            self._haproxy.see_by_master(relayed, self._membership.template_servers)
+        with suppress(ProxyError):
+            processes = await self._master.processes()
+        if self._has_responded and is_gone and processes is None:
+            self.has_exited, self._has_responded = True, False
+        # A worker that is being stopped listens nowhere. Replacing it would undo the stop.
         self.silence = self.silence.after(None if self._is_stopping else processes, now, is_gone=is_gone)
 
-    def _note_error(self, error: ProxyError, now: float) -> None:
-        """Note that HAProxy does not answer, and log it once for each reason."""
+    def _log_absence(self, error: ProxyError, now: float) -> None:
         reachability = self._haproxy.reachability
         is_news = reachability.fails(now, f"{error}{STOPPING if self._is_stopping else ''}")
         if reachability.may_still_start(now):
@@ -293,7 +327,7 @@ class Observer:
             self._is_awaited = True
         elif is_news or self._is_awaited:
             self._is_awaited = False
-            self._news()
+            self._journal.begin("poll")
             log.warning(
                 "proxy.lost",
                 error=str(error),
@@ -304,38 +338,16 @@ class Observer:
     def _is_stopping(self) -> bool:
         return self.relayed is not None and self.relayed.stopping
 
-    async def see(self, running: Running, asked_at: float) -> None:
-        """Take what HAProxy runs, from a look or from its answer to runtime commands."""
-        now, self.looked_at = self._clock(), asked_at
-        self.answer_s = now - asked_at
-        haproxy, before = self._haproxy, self._haproxy.running
-        if haproxy.reachability.error:
-            after_s = round(now - haproxy.reachability.since, 3)
-            self._news()
-            log.info("proxy.reached", pid=running.pid, version=running.version, after_s=after_s)
-            self.was_away = after_s > SETTLE_WITHIN_S
-        elif before is not None and before.pid != running.pid:
-            self._news()
-            log.warning("proxy.restarted", pid=running.pid, was=before.pid)
-        self.silence = Silence()
-        self.relayed = None
-        self._has_answered = True
-        changed = _changed_servers(before, running)
-        self._steps.note(len(changed))
-        members = self._membership
-        await self._steps.run(partial(haproxy.see, running, now, members.template_servers, members.own_weights))
-        await self._read_statuses(running, changed)
-
-    async def _read_statuses(self, running: Running, changed: Iterable[ServerKey]) -> None:
-        """Ask for the status of the checks that fail by their status. It is for messages alone."""
+    async def _read_check_statuses(self, running: Running, changed: Iterable[ServerKey]) -> None:
+        """Only messages use the statuses, so an error here is ignored."""
         servers = ((key, running.backends.get(key[0], {}).get(key[1])) for key in (*self._failing, *changed))
         self._failing = {key: each.id for key, each in servers if each and each.check_failure is CheckFailure.STATUS}
         if not self._failing:
             self.check_statuses = {}
             return
         with suppress(ProxyError):
-            question = status_question(islice(self._failing.values(), MAX_STAT_QUERIES))
-            known = {**self.check_statuses, **statuses_in(await self._runtime.ask(question))}
+            query = status_question(islice(self._failing.values(), MAX_STAT_QUERIES))
+            known = {**self.check_statuses, **statuses_in(await self._runtime.ask(query))}
             self.check_statuses = {key: status for key, status in known.items() if key in self._failing}
 
 
@@ -348,7 +360,7 @@ def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:
 
 
 def _is_gone(path: Path) -> bool:
-    """Return whether there is no such file; one that the daemon may not look for counts as there."""
+    """A file that the daemon may not stat counts as present."""
     try:
         return not path.exists()
     except OSError:

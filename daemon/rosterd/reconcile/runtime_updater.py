@@ -57,7 +57,7 @@ class RuntimeUpdater:
         """Return what the worker with this pid refused, each with its words."""
         return self._refused if pid == self._pid else {}
 
-    async def carry_out(
+    async def apply(
         self, actions: Sequence[Action], before: Running, then: str, some: PartialQuery | None = None
     ) -> tuple[tuple[Action, ...], Running]:
         """Send the actions to the worker; returns what it did, and what it runs now, asked with `then` or for `some`.

@@ -79,21 +79,6 @@ class AgentState:
         """Return when the member table becomes stale, or became so; None while the agent answers."""
         return self.reachability.since + limit_s if self.reachability.error else None
 
-    def take(self, snapshot: Snapshot) -> bool:
-        """Take a reply; returns whether it says anything new."""
-        is_news = self.snapshot != snapshot
-        if is_news:
-            self.snapshot = snapshot
-        return is_news
-
-    def note_joining(self) -> None:
-        """Note that the agent joins other members."""
-        self.joins = True
-
-    def take_addresses(self, machine: frozenset[Address]) -> None:
-        """Take the addresses of this machine."""
-        self.machine = machine
-
 
 class ManualStates:
     """The states that were set manually on HAProxy.

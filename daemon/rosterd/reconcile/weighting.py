@@ -8,10 +8,12 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
 from math import ceil
+from pathlib import Path
 from typing import Final, TypeAlias
 
 import structlog
 
+from rosterd.config.rollout import Rollout
 from rosterd.errors import ProxyError, SerfError
 from rosterd.model import Action, Desired, EnableChecks, IgnoreChecks, Running, Server, ServerKey, SetWeight
 from rosterd.model.running import WAIT_SERVER
@@ -126,6 +128,7 @@ async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, write
 WATCHED_SHARE: Final = 0.1
 """Health is polled often only when at least this part of the checks fails. Among thousands, some fail all the time."""
 
+COUNTS_WITHIN_S: Final = 2.0
 COUNT_EVERY_S: Final = 1.0
 MAX_COUNT_EVERY_S: Final = 5.0
 MAX_COUNTING_SHARE: Final = 0.02
@@ -145,22 +148,45 @@ _NO_OUTLIERS: Final = Outliers()
 _NO_DESIRED: Final = Desired("", (), "")
 
 
-@dataclass(slots=True, kw_only=True, eq=False)
 class Weighting:
-    """Keeps the effective weights from one reconcile pass to the next. The controller is the owner."""
+    """Keeps the effective weights from one pass to the next, and owns the watchers that they depend on."""
 
-    agent: AgentState
-    membership: Membership
-    haproxy: HAProxyState
-    outliers: OutlierWatch
-    lone_servers: LoneServers
-    zone_watch: ZoneWatch
-    weights: Mapping[str, Weights] = field(default_factory=dict, init=False)
-    """The result for each service that uses one of the features."""
-    watch_until: float = field(default=0.0, init=False)
-    """Until when health is polled often: more checks have failed, and the others may follow."""
-    _logged: Mapping[str, Weights] = field(default_factory=dict, init=False)
-    _last: tuple[Desired, Desired] = field(default=(_NO_DESIRED, _NO_DESIRED), init=False)
+    def __init__(  # noqa: PLR0913  three states, and the means of three watchers
+        self,
+        *,
+        agent: AgentState,
+        membership: Membership,
+        haproxy: HAProxyState,
+        rollout: Rollout,
+        runtime_socket: Path,
+        round_trips: RoundTrips,
+        own_check: OwnCheck,
+        wake: Callable[[], object],
+        clock: Callable[[], float],
+    ) -> None:
+        def services() -> tuple[ServiceSettings, ...]:
+            return rollout.last_good_or_candidate.settings.services
+
+        self.weights: Mapping[str, Weights] = {}
+        """The result for each service that uses zones, panic mode, slow start or ejection."""
+        self.watch_until = 0.0
+        """Until when health is polled often: more checks have failed, and the rest may follow."""
+        self.outliers = OutlierWatch(
+            socket=HAProxySocket(runtime_socket, COUNTS_WITHIN_S), services=services, changed=wake, clock=clock
+        )
+        self.lone_servers = LoneServers(
+            services=lambda: rollout.last_good_or_candidate.services,
+            panic_modes=lambda: {name: each.panic_mode for name, each in self.weights.items()},
+            changed=wake,
+            own_check=own_check,
+        )
+        self.zone_watch = ZoneWatch(
+            agent=agent, membership=membership, services=services, round_trips=round_trips, clock=clock, changed=wake
+        )
+        self.watchers = self.outliers.run, self.lone_servers.run, self.zone_watch.run
+        self._agent, self._membership, self._haproxy = agent, membership, haproxy
+        self._logged: Mapping[str, Weights] = {}
+        self._last = _NO_DESIRED, _NO_DESIRED
 
     def applied(self, outcome: Outcome, now: float, *, is_candidate: bool = False) -> Outcome:
         """Return the outcome with effective weights. The result for a candidate is not kept: it may be rejected."""
@@ -183,8 +209,8 @@ class Weighting:
         return outcome.with_desired(self._last[1])
 
     def _facts(self, outcome: Outcome) -> Iterator[Facts]:
-        running, snapshot = self.haproxy.running, self.agent.snapshot
-        tags = self.membership.tags_of(snapshot.agent) if snapshot else {}
+        running, snapshot = self._haproxy.running, self._agent.snapshot
+        tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
         for service, backend in zip(outcome.blueprint.settings.services, outcome.desired.backends, strict=True):
             if not service.is_adjusted:
                 continue
@@ -195,7 +221,7 @@ class Weighting:
                 backend=backend,
                 entries=outcome.table.entries,
                 running=running.backends.get(service.name, {}) if running else last_seen,
-                answered=self.haproxy.answered,
+                answered=self._haproxy.answered,
                 own_passing=self.lone_servers.passing,
                 zone=tags.get(service.prefer or "", ""),
                 zone_order=self.zone_watch.priorities_for(service),

@@ -37,9 +37,9 @@ async def test_rejected_action_does_not_count_as_done(fake: HAProxyFake) -> None
     socket = HAProxySocket(fake.runtime_socket, 5.0)
     updater = RuntimeUpdater(socket, Metrics())
     before = await observe(socket)
-    await updater.carry_out((ADD,), before, OBSERVE)
+    await updater.apply((ADD,), before, OBSERVE)
     weight = SetWeight("nodes", "web-1", 7)
-    done, running = await updater.carry_out((weight, TOO_MUCH), before, OBSERVE)
+    done, running = await updater.apply((weight, TOO_MUCH), before, OBSERVE)
 
     assert done == (weight,)
     assert running.backends["nodes"]["web-1"].weight == 7
@@ -53,9 +53,9 @@ async def test_action_on_a_busy_server_is_neither_done_nor_rejected(fake: HAProx
     socket = HAProxySocket(fake.runtime_socket, 5.0)
     updater = RuntimeUpdater(socket, Metrics())
     before = await observe(socket)
-    await updater.carry_out((ADD,), before, OBSERVE)
+    await updater.apply((ADD,), before, OBSERVE)
     fake.refuse("del server", "Server still has connections attached to it, cannot remove it.")
-    done, running = await updater.carry_out((REMOVE,), before, OBSERVE)
+    done, running = await updater.apply((REMOVE,), before, OBSERVE)
     assert done == ()
     assert "web-1" in running.backends["nodes"]
     assert updater.refused_by(before.pid) == {}
@@ -66,9 +66,9 @@ async def test_sessions_that_were_cut_are_logged_with_their_number(fake: HAProxy
     socket = HAProxySocket(fake.runtime_socket, 5.0)
     updater = RuntimeUpdater(socket, Metrics())
     before = await observe(socket)
-    await updater.carry_out((ADD,), before, OBSERVE)
+    await updater.apply((ADD,), before, OBSERVE)
     with capture_logs() as logs:
-        done, _ = await updater.carry_out((cut := CutSessions("nodes", "web-1", 3),), before, OBSERVE)
+        done, _ = await updater.apply((cut := CutSessions("nodes", "web-1", 3),), before, OBSERVE)
     assert done == (cut,)
     assert [(line["event"], line["server"], line["sessions"]) for line in logs] == [("sessions.cut", "web-1", 3)]
 
@@ -80,11 +80,11 @@ async def test_same_result_for_many_servers_is_one_event(fake: HAProxyFake) -> N
     before = await observe(socket)
     names = [f"web-{number}" for number in range(1, 31)]
     servers = [replace(ADD.server, name=name, id=place) for place, name in enumerate(names, 1)]
-    await updater.carry_out([AddServer("nodes", server, ()) for server in servers], before, OBSERVE)
+    await updater.apply([AddServer("nodes", server, ()) for server in servers], before, OBSERVE)
     actions: list[Action] = [CutSessions("nodes", name, 2) for name in names]
     actions += [SetWeight("nodes", name, 300) for name in names]
     with capture_logs() as logs:
-        await updater.carry_out(actions, before, OBSERVE)
+        await updater.apply(actions, before, OBSERVE)
     assert [(line["event"], line["servers_total"], len(line["names"])) for line in logs] == [
         ("servers.sessions_cut", 30, 20),
         ("runtime.commands_rejected", 30, 20),

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
+from rosterd.config.rollout import Rollout
 from rosterd.model import EnableChecks, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput
-from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.weighting import LoneServers, OutlierWatch, Weighting, ZoneWatch, passes
+from rosterd.reconcile.weighting import Weighting, passes
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd.weights.ejection import Ejection, Outliers
 from tests.support.deciding import web
@@ -38,13 +38,17 @@ def service_with_failures(service: ServiceSettings, servers: int, failing: int) 
         for each in outcome.desired.backends[0].servers
     }
     haproxy = HAProxyState(0.0)
-    watch = OutlierWatch(
-        socket=HAProxySocket(Path("none"), 1.0), services=lambda: (), changed=lambda: None, clock=lambda: 0.0
+    weighting = Weighting(
+        agent=AgentState(0.0),
+        membership=Membership(),
+        haproxy=haproxy,
+        rollout=Rollout(blueprint, None),
+        runtime_socket=Path("none"),
+        round_trips=no_round_trips,
+        own_check=passes,
+        wake=tuple,
+        clock=float,
     )
-    lone = LoneServers(services=lambda: (), panic_modes=dict, changed=lambda: None, own_check=passes)
-    known = {"agent": AgentState(0.0), "membership": Membership()}
-    zones = ZoneWatch(**known, services=tuple, round_trips=no_round_trips, clock=float, changed=tuple)
-    weighting = Weighting(**known, haproxy=haproxy, outliers=watch, lone_servers=lone, zone_watch=zones)
     running = Running("3.0", 1, outcome.desired.structure, {"nodes": found}, {})
     haproxy.see(running, 0.0)
     weighting.applied(outcome, 10.0)
@@ -88,7 +92,7 @@ def test_rejected_candidate_does_not_end_panic_mode() -> None:
 
 def test_handover_enables_only_the_checks_that_panic_mode_switched_off() -> None:
     weighting, _ = service_with_failures(ServiceSettings(name="nodes", panic_ratio=0.5), 4, failing=3)
-    running = weighting.haproxy.running
+    running = weighting._haproxy.running
     off = {name: replace(each, check_off=True) for name, each in running.backends["nodes"].items()}
     actions = weighting.handover(replace(running, backends={"nodes": off}), 12.0)
     assert [*actions] == [EnableChecks("nodes", name) for name in list(off)[:3]]

@@ -351,22 +351,22 @@ class WorkerState:
 class Planner:
     """Makes plans for one HAProxy, each from the values of a turn and from what was done before."""
 
-    def __init__(self, *, rollout: Rollout, membership: Membership, transitions: Transitions) -> None:
+    def __init__(self, rollout: Rollout, membership: Membership) -> None:
         """Start without a plan."""
         self.planned = Planned(None)
         """The newest plan."""
         self._rollout = rollout
         self._membership = membership
-        self._transitions = transitions
+        self.transitions = Transitions()
         self._converged: Desired | None = None
         self._text = RunningConfig()
         self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
 
-    def knows_text_of(self, running: Running) -> bool:
+    def knows_config_of(self, running: Running) -> bool:
         """True if the text that this worker was made from was looked for."""
         return running.pid == self._text.pid
 
-    def learn_text(self, desired: Desired, running: Running, *, on_disk: str | None, good: str | None) -> None:
+    def learn_config(self, desired: Desired, running: Running, *, on_disk: str | None, good: str | None) -> None:
         """Find the text of a worker that was not made by a reload of this process.
 
         A daemon that has just started finds a file that may be newer than what HAProxy runs, and the last good one.
@@ -387,7 +387,7 @@ class Planner:
         if not (on_trial and is_trial_by_reload(self._situation(outcome, worker, now, on_trial=True))):
             self._note_transitions(outcome, worker.running, now)
         planned = next_plan(self._situation(outcome, worker, now, on_trial=on_trial))
-        self._transitions.note_plan(planned.plan)
+        self.transitions.note_plan(planned.plan)
         if isinstance(planned.plan, Reload) and proven is not None:
             meanwhile = planned.plan if proven is outcome else self._meanwhile(proven, worker, now)
             planned = replace(planned, meanwhile=meanwhile)
@@ -431,11 +431,11 @@ class Planner:
             return Nothing()
         self._note_transitions(proven, worker.running, now)
         plan = next_plan(self._situation(proven, worker, now, on_trial=False)).plan or Nothing()
-        self._transitions.note_plan(plan)
+        self.transitions.note_plan(plan)
         return plan
 
     def _situation(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
-        transitions, (text, left) = self._transitions, self._left
+        transitions, (text, left) = self.transitions, self._left
         goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
         return PlannerInput(
             desired=outcome.desired,
@@ -459,7 +459,7 @@ class Planner:
 
     def _note_transitions(self, outcome: Outcome, running: Running | None, now: float) -> None:
         if outcome.blueprint.settings.proxy.apply_mode == "reload":
-            self._transitions.forget()
+            self.transitions.forget()
         elif running is not None:
             leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
-            self._transitions.note(leaving, running.without(self._membership.template_servers), now)
+            self.transitions.note(leaving, running.without(self._membership.template_servers), now)

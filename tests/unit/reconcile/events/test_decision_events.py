@@ -50,7 +50,7 @@ def test_member_change_and_server_change_of_a_turn_have_the_same_trace() -> None
     """The turn has no trace when it begins. It gets one from what wakes it or what it finds later."""
     journal = Journal(traces("ab12"), Metrics(), lambda: 1.0)
     with capture_logs(processors=[merge_contextvars]) as lines:
-        journal.turn()
+        journal.begin_pass()
         journal.wake("agent")
         journal.members_changed((Change(Transition.UPDATED, "web-1", "web-1", ""),))
         journal.servers_changed((), (), 7)

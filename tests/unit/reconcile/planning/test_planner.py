@@ -25,7 +25,6 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.policy import PolicyInput
-from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
@@ -68,8 +67,8 @@ class Turns:
 
     def __init__(self, candidate: ConfigRevision = USUAL, good: ConfigRevision | None = None) -> None:
         self.rollout, self.membership = Rollout(candidate, good), Membership()
-        self.transitions = Transitions()
-        self.inputs = Planner(rollout=self.rollout, membership=self.membership, transitions=self.transitions)
+        self.inputs = Planner(self.rollout, self.membership)
+        self.transitions = self.inputs.transitions
 
     def reloaded(self, made_from: Outcome) -> Turns:
         """Note that HAProxy was reloaded with this text, and runs all of it."""
@@ -92,10 +91,10 @@ def reasons(plan: Plan | None) -> list[str]:
 
 def test_running_text_is_determined_once_for_each_worker() -> None:
     turns, wanted = Turns(), outcome(1)
-    assert not turns.inputs.knows_text_of(runs(wanted))
-    turns.inputs.learn_text(wanted.desired, runs(wanted), on_disk=None, good=None)
-    assert turns.inputs.knows_text_of(runs(wanted))
-    assert not turns.inputs.knows_text_of(runs(wanted, pid=2))
+    assert not turns.inputs.knows_config_of(runs(wanted))
+    turns.inputs.learn_config(wanted.desired, runs(wanted), on_disk=None, good=None)
+    assert turns.inputs.knows_config_of(runs(wanted))
+    assert not turns.inputs.knows_config_of(runs(wanted, pid=2))
 
 
 def test_first_worker_runs_the_last_good_text_and_a_new_one_that_of_the_file() -> None:
@@ -103,9 +102,9 @@ def test_first_worker_runs_the_last_good_text_and_a_new_one_that_of_the_file() -
     turns = Turns(ONE_WRITER)
     alone, both = outcome(2, blueprint=ONE_WRITER), outcome(1, 2, blueprint=ONE_WRITER)
     assert alone.desired.structure == both.desired.structure
-    turns.inputs.learn_text(alone.desired, runs(alone), on_disk=both.text, good=alone.text)
+    turns.inputs.learn_config(alone.desired, runs(alone), on_disk=both.text, good=alone.text)
     assert turns.plan(alone, runs(alone)).plan == Nothing()
-    turns.inputs.learn_text(alone.desired, runs(alone, pid=2), on_disk=both.text, good=alone.text)
+    turns.inputs.learn_config(alone.desired, runs(alone, pid=2), on_disk=both.text, good=alone.text)
     assert reasons(turns.plan(alone, runs(alone, pid=2)).plan) == ["nodes/web-2: options 'backup' to ''"]
 
 
@@ -115,7 +114,7 @@ def test_own_server_of_a_template_is_known_from_the_candidate_and_the_last_good_
 ) -> None:
     """HAProxy may run the text of one of them while the other one is desired."""
     turns, ran, wanted = Turns(*rollout), outcome(1, blueprint=WITH_STAND_IN), outcome(1)
-    turns.inputs.learn_text(wanted.desired, runs(ran), on_disk=ran.text, good=None)
+    turns.inputs.learn_config(wanted.desired, runs(ran), on_disk=ran.text, good=None)
     planned = turns.plan(wanted, runs(ran))
     assert planned.lines == (LineChange(False, "backend nodes", "server sorry 10.9.9.9:80"),)
 
@@ -326,5 +325,5 @@ def test_restart_of_haproxy_is_drift_only_with_an_older_file(numbers: tuple[int,
     turns, wanted = Turns().reloaded(outcome(1)), outcome(1)
     turns.inputs.is_drift(turns.plan(wanted, runs(wanted)), wanted.desired)
     restarted = runs(wanted, pid=2, weight=7)
-    turns.inputs.learn_text(wanted.desired, restarted, on_disk=outcome(*numbers).text, good=None)
+    turns.inputs.learn_config(wanted.desired, restarted, on_disk=outcome(*numbers).text, good=None)
     assert turns.inputs.is_drift(turns.plan(wanted, restarted), wanted.desired) is (numbers != (1,))

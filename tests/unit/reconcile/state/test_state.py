@@ -82,13 +82,6 @@ class TestAgentState:
         agent = AgentState(0.0)
         assert (agent.snapshot, agent.health_score, agent.machine) == (None, 0, frozenset())
 
-    def test_equal_reply_is_no_change(self) -> None:
-        """It does not wake the loop."""
-        agent = AgentState(0.0)
-        reply = Snapshot((record("web-1"),), 3)
-        assert [agent.take(reply), agent.take(replace(reply)), agent.take(Snapshot((), 3))] == [True, False, True]
-        assert agent.health_score == 3
-
     def test_members_become_stale_a_while_after_the_first_failure(self) -> None:
         """Later failures do not prolong the time."""
         agent = AgentState(5.0)

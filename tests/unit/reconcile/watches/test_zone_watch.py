@@ -45,7 +45,7 @@ def watch_of(agent: Agent, *services: ServiceSettings, age_s: float = SETTLES_WI
     """Return the watch of a balancer in the zone eu-1 that has reached its agent for this time."""
     state, membership = AgentState(0.0), Membership()
     state.reachability.answers(0.0)
-    state.take(Snapshot(MEMBERS, 0, b"lb-1"))
+    state.snapshot = Snapshot(MEMBERS, 0, b"lb-1")
     membership.advance(state.snapshot, 0.0, PolicySettings(), served=EVERY_NAME, services=services)
     return ZoneWatch(
         agent=state,

@@ -82,12 +82,12 @@ async def test_reload_without_effect_rejects_the_candidate_and_restores_the_last
     assert rejected["error"].startswith("HAProxy reloaded, but it still differs: nodes/web-1 at 10.0.0.1 port 3000")
     states = [loop.rollout.goes_back]
     loop.haproxy.leaves_out = frozenset()
-    before = loop.controller.reloader.reloads
+    before = loop.reconciler.deployer.reloads
     await loop.turns(1)
     plan = loop.report().planned.plan
     assert isinstance(plan, Reload)
     assert [reason.detail for reason in plan.reasons] == ["back to the last good settings and template"]
-    assert loop.controller.reloader.reloads == before + 1
+    assert loop.reconciler.deployer.reloads == before + 1
     assert [*states, loop.rollout.goes_back] == [True, False]
     assert "frontend traffic" not in loop.haproxy.config.read_text()
 
@@ -123,8 +123,8 @@ async def test_runtime_socket_without_its_file_is_restored_by_two_reloads(loop: 
     """A new worker inherits the listener of the deleted file, so the first reload closes the listener."""
     loop.haproxy.runtime_socket.unlink()
     await loop.turns(1)
-    assert loop.controller.haproxy.running is None
-    assert loop.controller.observer.relayed is not None
+    assert loop.reconciler.haproxy.running is None
+    assert loop.reconciler.observer.relayed is not None
     with capture_logs() as logs:
         await loop.turns(2, step_s=GONE_AFTER_S)
     (reloaded,) = named(logs, "proxy.reloaded")
@@ -132,7 +132,7 @@ async def test_runtime_socket_without_its_file_is_restored_by_two_reloads(loop: 
         "HAProxy runs, but there is nothing at proxy.runtime_socket: it is made anew",
     ]
     assert [f"{SETTINGS.proxy.runtime_socket}" in text for text in loop.check.checked[-2:]] == [False, False]
-    assert loop.controller.haproxy.running is not None
+    assert loop.reconciler.haproxy.running is not None
 
 
 async def test_haproxy_is_not_reloaded_while_its_first_worker_starts(loop: Loop) -> None:
@@ -141,18 +141,18 @@ async def test_haproxy_is_not_reloaded_while_its_first_worker_starts(loop: Loop)
     await loop.turns(3, step_s=UNRESPONSIVE_AFTER_S)
     await loop.haproxy.start()
     loop.haproxy.runtime_socket.unlink()
-    reloads = loop.controller.reloader.reloads
+    reloads = loop.reconciler.deployer.reloads
     await loop.turns(4, step_s=0.9 * GONE_AFTER_S / 4)
-    assert loop.controller.reloader.reloads == reloads
+    assert loop.reconciler.deployer.reloads == reloads
     await loop.turns(2, step_s=GONE_AFTER_S)
-    assert loop.controller.reloader.reloads == reloads + 1
+    assert loop.reconciler.deployer.reloads == reloads + 1
 
 
 async def test_worker_that_hangs_is_replaced(loop: Loop) -> None:
     """Its master answers, and a reload starts a worker that answers too."""
     loop.haproxy.worker_mood = Mood.GARBLED
     await loop.turns(1)
-    assert loop.controller.observer.silence.reason == ""
+    assert loop.reconciler.observer.silence.reason == ""
     with capture_logs() as logs:
         await loop.turns(2, step_s=UNRESPONSIVE_AFTER_S)
     (reloaded,) = named(logs, "proxy.reloaded")
@@ -169,7 +169,7 @@ async def test_change_by_another_client_is_logged_as_drift_and_corrected(loop: L
     with capture_logs() as logs:
         await loop.turns(2)
     assert named(logs, "proxy.drifted") == []
-    running = loop.controller.haproxy.running
+    running = loop.reconciler.haproxy.running
     assert running is not None
     assert running.backends["nodes"]["web-1"].weight == 100
 
@@ -184,10 +184,10 @@ async def test_runtime_api_that_fails_twice_is_replaced_by_a_reload(loop: Loop) 
         "the daemon reads again what HAProxy runs",
         "HAProxy is reloaded instead",
     ]
-    assert loop.controller.updater.prefers_reload
+    assert loop.reconciler.updater.prefers_reload
     await loop.turns(3, step_s=1.0)
-    assert loop.controller.reloader.reloads == 2
-    assert not loop.controller.updater.prefers_reload
+    assert loop.reconciler.deployer.reloads == 2
+    assert not loop.reconciler.updater.prefers_reload
 
 
 async def test_candidate_without_a_line_for_a_member_is_rejected(loop: Loop) -> None:
@@ -214,7 +214,7 @@ async def test_manual_state_is_kept_after_a_reload(loop: Loop) -> None:
         await loop.turns(4, step_s=1.0)
     assert len(named(logs, "proxy.reloaded")) == 1
     assert named(logs, "server.manual_state_cleared") == []
-    running = loop.controller.haproxy.running
+    running = loop.reconciler.haproxy.running
     assert running is not None
     assert running.backends["nodes"]["web-2"].state is AdminState.DRAIN
 
@@ -227,7 +227,7 @@ async def test_daemon_that_starts_beside_a_running_haproxy_changes_nothing(loop:
         await after.turns(3)
     assert named(logs, "proxy.reloaded") == named(logs, "servers.changed") == []
     assert [line["servers"] for line in named(logs, "servers.adopted")] == [1]
-    assert after.controller.executor.complete
+    assert after.report().complete
     after.members(*BOTH)
     await after.turns(1)
     assert isinstance(after.report().planned.plan, Runtime)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Running, RunningServer, SetWeight, Wait
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
-from rosterd.reconcile.observer import LOOK_SHARE, MIN_SERVERS, SLOWEST_QUICK_LOOK_S, PollSchedule
+from rosterd.reconcile.observer import MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR, MIN_SERVERS, PollSchedule
 
 NOW = 1000.0
 AWAITED = (Wait("nodes", "web-1", "it drains"),)
@@ -114,9 +114,9 @@ def test_looks_for_an_effect_are_made_at_growing_intervals(took_s: float, reques
         look.request(now)
         waits.append(look.due_at - now)
         now = look.due_at
-    assert waits[0] == pytest.approx(max(0.003, LOOK_SHARE * took_s))
+    assert waits[0] == pytest.approx(max(0.003, MIN_PAUSE_FACTOR * took_s))
     assert all(one <= other + 1e-6 for one, other in pairwise(waits))
-    assert waits[-1] <= max(SLOWEST_QUICK_LOOK_S, LOOK_SHARE * took_s) + 1e-6
+    assert waits[-1] <= max(MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR * took_s) + 1e-6
 
 
 def test_interval_of_looks_for_an_effect_is_reset_by_each_change() -> None:

@@ -1,0 +1,651 @@
+"""The control loop: observe, decide, plan, apply. `Reconciler.reconcile` is one pass, and the place to start reading.
+
+The loop is level-triggered. A wake-up carries no data: each pass works from the agent's newest member list and from
+what HAProxy reports. A plan is one step, and HAProxy is read back after it, so a lost event, a failed command or a
+restart of either side needs no special handling: the next pass finds the difference.
+
+While an edit of settings or template is on trial, a pass has two desired states: `outcome` by the candidate, and
+`proven` by the last good revision. At all other times they are the same object.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import structlog
+
+from rosterd import __version__
+from rosterd.certificates.keeper import CertificateKeeper
+from rosterd.config.edits import Edits
+from rosterd.config.last_good import GoodTemplate
+from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.revision import is_of_blueprint
+from rosterd.config.rollout import LOOK_EVERY_S, Rollout
+from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
+from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
+from rosterd.proxy.installer import Applied, Installer
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.decider import Decider
+from rosterd.reconcile.decision_events import log_staleness
+from rosterd.reconcile.deployer import ConfigDeployer
+from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
+from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
+from rosterd.reconcile.observer import MIN_SERVERS, AgentListener, Observer, PollSchedule
+from rosterd.reconcile.planning.diff import is_settled
+from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
+from rosterd.reconcile.report import Report
+from rosterd.reconcile.runtime_updater import RuntimeUpdater
+from rosterd.reconcile.state import AgentState, HAProxyState, Membership
+from rosterd.reconcile.weighting import OwnCheck, RoundTrips, Weighting, passes
+from rosterd.system.event_loop import LongSteps
+from rosterd.system.sd_notify import Notifier
+from rosterd.telemetry.trace import Word
+
+log = structlog.get_logger(__name__)
+
+MAX_REQUESTS_PER_PASS = 20
+"""Socket timeouts that the watchdog allows for one pass."""
+
+WATCH_EVERY_S = 0.05
+"""Poll interval while the checks of a service may be about to fail on all of its servers."""
+
+HAND_OVER_WITHIN_S = 1.5
+"""The part of a graceful stop that may be spent on restoring weights and checks."""
+
+AFTER_BUG_S = 1.0
+
+BEGIN_WITHIN_S = 5.0
+"""How long a starting daemon waits for HAProxy, the agent or a first server before it goes on without them."""
+
+LOG_WITHIN_S = 0.2
+"""How long the agent's log, which tells whether it is joining a cluster, may lag behind its first reply."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Dependencies:
+    """Everything outside the loop; tests replace it. `clock` is monotonic, `jitter` random from 0 to 1."""
+
+    edits: Edits
+    good_template: GoodTemplate
+    renderer: IncrementalRenderer
+    runtime: HAProxySocket
+    installer: Installer
+    notifier: Notifier
+    journal: Journal
+    clock: Callable[[], float]
+    jitter: Callable[[], float]
+    round_trips: RoundTrips
+    record: Callable[[Outcome, float], None]
+    own_check: OwnCheck = passes
+    min_servers: int = MIN_SERVERS
+    steps: LongSteps = field(default_factory=LongSteps)
+
+
+class Reconciler:
+    """Keeps one HAProxy in step with the cluster. The stages hold the state; this class holds their order."""
+
+    def __init__(self, deps: Dependencies) -> None:
+        self._deps, self._clock, self._steps = deps, deps.clock, deps.steps
+        self._edits, self._journal, self._notifier = deps.edits, deps.journal, deps.notifier
+        self.rollout = rollout = deps.edits.rollout
+        self.wakeup = asyncio.Event()
+        """Set to ask for another pass within the current trace; `wake` also records a trigger."""
+        clock, metrics = deps.clock, deps.journal.metrics
+
+        # State that several stages read, each with its only writer.
+        self.agent = agent = AgentState(clock())  # agent_listener
+        self.haproxy = haproxy = HAProxyState(clock())  # observer
+        self.membership = membership = Membership()  # decider
+
+        self.agent_listener = AgentListener(agent, metrics, self.wake, clock)
+        self.planner = Planner(rollout, membership)
+        self.polls = PollSchedule(clock(), deps.min_servers)
+        self.observer = Observer(
+            haproxy=haproxy,
+            membership=membership,
+            transitions=self.planner.transitions,
+            schedule=self.polls,
+            runtime=deps.runtime,
+            master=deps.installer.master,
+            journal=deps.journal,
+            steps=deps.steps,
+            clock=clock,
+        )
+        self.health = HealthHistory()
+        self.decider = Decider(
+            agent=agent,
+            membership=membership,
+            haproxy=haproxy,
+            rollout=rollout,
+            renderer=deps.renderer,
+            steps=deps.steps,
+            clock=clock,
+        )
+        self.weighting = Weighting(
+            agent=agent,
+            membership=membership,
+            haproxy=haproxy,
+            rollout=rollout,
+            runtime_socket=deps.runtime.path,
+            round_trips=deps.round_trips,
+            own_check=deps.own_check,
+            wake=partial(self.wake, "poll"),
+            clock=clock,
+        )
+        self.certificates = CertificateKeeper(deps.runtime, clock, time.time)
+        self.updater = RuntimeUpdater(deps.runtime, metrics)
+        self.deployer = ConfigDeployer(
+            installer=deps.installer,
+            rollout=rollout,
+            metrics=metrics,
+            wake=self.wakeup.set,
+            clock=clock,
+            jitter=deps.jitter,
+        )
+
+        self.version = 0
+        """Changes whenever `report` may have."""
+        self._startup = _Startup(agent, rollout, clock())
+        self._pass_began_at: float | None = None
+        self._is_stale = False
+        self._must_reread = False
+
+    async def reconcile(self) -> None:
+        """Make one pass."""
+        self.wakeup.clear()
+        self._journal.begin_pass()
+        await self._observe()
+        now = self._clock()
+        await self._track_health(now)
+        outcome = await self._decide(now)
+        if outcome is None:
+            self.deployer.cancel_reload()
+            return
+        await self.certificates.prepare(outcome.blueprint.settings)
+        proven = await self._commit(outcome, now)
+        planned = await self._plan(outcome, proven, now)
+        await self._apply(planned, outcome, proven)
+
+    # --- observe ---------------------------------------------------------------------------------------------------
+
+    async def _observe(self) -> None:
+        if self._clock() >= self.polls.due_at:
+            await self._poll_haproxy()
+        self._take_edits()
+        now, stale_at, was_stale = self._clock(), self._stale_at, self._is_stale
+        self._is_stale = stale_at is not None and now >= stale_at
+        if self._is_stale != was_stale:
+            log_staleness(self.agent.reachability, now)
+
+    async def _poll_haproxy(self) -> None:
+        interval_s = self.rollout.newest.settings.proxy.observe_interval_s
+        if self.deployer.is_on_probation:
+            interval_s = min(interval_s, LOOK_EVERY_S)
+        with self._logging_overrides():
+            running = await self.observer.poll(interval_s)
+        if running is not None:
+            self.deployer.on_haproxy_alive()
+        elif self.observer.has_exited:
+            await self.deployer.on_haproxy_exit()
+        if self.observer.was_away:
+            self.deployer.on_haproxy_back()
+        if found := running or self.observer.relayed:
+            await self.decider.inherit(found, self._clock())
+
+    def _take_edits(self) -> None:
+        if self._must_reread:
+            self._must_reread = False
+            if self._startup.is_complete:
+                self._notifier.reloading()
+            self._edits.read_anyway()
+            self.deployer.on_edit()
+        if self._edits.take(self.membership.table):
+            self._journal.begin("file")
+            self.deployer.on_edit()
+        if self._startup.is_complete and not self._edits.are_under_way:
+            self._notifier.ready()
+
+    async def _track_health(self, now: float) -> None:
+        running, decision, newest = self.haproxy.running, self.decider.decision, self.decider.outcome
+        if running is None or decision is None:
+            return
+        tried = {service: each.panic_mode.tried for service, each in self.weighting.weights.items()}
+        see = partial(self.health.see, running, decision.backends, now, tried, self._check_details)
+        changes = await self._steps.run(see)
+        if changes and newest is not None:
+            changes = tuple(without_unwanted(changes, newest.decision.backends))
+        self._journal.health_changed(changes)
+
+    @contextmanager
+    def _logging_overrides(self) -> Iterator[None]:
+        """Log the manual overrides that an observation of HAProxy reveals."""
+        before = self.decider.overrides
+        yield
+        self._journal.overrides_changed(before, self.decider.overrides)
+
+    # --- decide ----------------------------------------------------------------------------------------------------
+
+    async def _decide(self, now: float) -> Outcome | None:
+        """Return the desired state; None if too little is known yet, or the template fails with these members."""
+        if self.decider.decision is None and not self._knows_enough(now):
+            return None
+        if self.decider.outcome is None:
+            self.decider.inherit_check_intervals(self.deployer.config_on_disk())
+        self._journal.members_changed(await self.decider.take_members(now))
+        # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
+        revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate
+        try:
+            return await self.decider.decide(revision, now)
+        except TemplateError as error:
+            if self.rollout.is_on_trial(revision):
+                self.wake("rejection")  # the last good revision takes over at once
+            self.deployer.on_template_error(revision, error)
+            return None
+
+    def _knows_enough(self, now: float) -> bool:
+        """The first decision waits for both sides, so that it removes no server that HAProxy already runs."""
+        has_members, has_haproxy = self.agent.snapshot is not None, self.haproxy.running is not None
+        if has_members and (has_haproxy or self.decider.has_inherited or not self.deployer.has_file):
+            return True
+        if not has_members and not has_haproxy and self.deployer.has_file:
+            return False  # nothing is known that could improve on the file
+        return self._startup.has_waited_enough(now)
+
+    async def _commit(self, outcome: Outcome, now: float) -> Outcome | None:
+        """Remember and return the desired state by the last good revision: a candidate may yet be rejected."""
+        proven = await self.decider.proven(outcome, now)
+        if proven is not None:
+            self.decider.commit(proven)
+            self.observer.note_desired(proven)
+            self._deps.record(proven, now)
+        return proven
+
+    # --- plan ------------------------------------------------------------------------------------------------------
+
+    async def _plan(self, outcome: Outcome, proven: Outcome | None, now: float) -> Planned:
+        running, before = self.haproxy.running, self.planner.planned
+        if running is not None and not self.planner.knows_config_of(running):
+            on_disk, good = self.deployer.config_on_disk(), self.deployer.last_good_config()
+            learn = partial(self.planner.learn_config, outcome.desired, running, on_disk=on_disk, good=good)
+            await self._steps.run(learn, sum(map(len, running.backends.values())))
+        worker = WorkerState(
+            running=running,
+            refused=self.updater.refused_by(running.pid) if running else {},
+            by_reload=self.updater.prefers_reload,
+            silence=self.observer.silence.reason,
+            certificate=self.certificates.reason_to_reload(running.pid) if running else "",
+            looked_at=self.observer.polled_at,
+            answer_s=self.observer.latency_s,
+        )
+        if not worker.by_reload:  # a reload can only set the configured weights
+            outcome, proven = await self._weigh(outcome, proven, now)
+        planned = await self._steps.run(partial(self.planner.plan, outcome, proven, worker, now))
+        self._journal.planned(planned.plan)
+        log_not_applied(before, planned)
+        if planned.plan is not None and self.planner.is_drift(planned, outcome.desired) and not worker.certificate:
+            log_drift(planned.plan)
+        return planned
+
+    async def _weigh(self, outcome: Outcome, proven: Outcome | None, now: float) -> tuple[Outcome, Outcome | None]:
+        """Apply effective weights to both desired states, and schedule the polls that the weights depend on."""
+        weighting, is_candidate = self.weighting, proven is not None and proven is not outcome
+        weighted = await self._steps.run(partial(weighting.applied, outcome, now, is_candidate=is_candidate))
+        if proven is not None:
+            proven = weighting.applied(proven, now) if is_candidate else weighted
+        weighting.log_changes()
+        self.observer.note_parked(weighting.parked)
+        if now < weighting.watch_until:
+            self.polls.request_within(WATCH_EVERY_S, self._clock())
+        elif (within_s := weighting.next_poll_s(now)) is not None:
+            self.polls.request_in_quiet(within_s, self.haproxy.running, self._clock())
+        return weighted, proven
+
+    # --- apply -----------------------------------------------------------------------------------------------------
+
+    async def _apply(self, planned: Planned, outcome: Outcome, proven: Outcome | None) -> None:
+        plan, deployer = planned.plan, self.deployer
+        if isinstance(plan, Reload):
+            await self._work_toward_reload(plan, planned.meanwhile, outcome, proven)
+            return
+        deployer.cancel_reload()
+        if plan is None:  # HAProxy is away, and will start from the file
+            has_servers = self.decider.has_inherited or any(outcome.decision.lines.values())
+            if has_servers or not (deployer.has_file or self._startup.awaits_servers(self._clock())):
+                await deployer.write_now(outcome)
+        elif isinstance(plan, Nothing):
+            await self._on_converged(planned, outcome)
+            await deployer.write_soon(outcome)
+            if not planned.lines:  # otherwise HAProxy runs without some lines, which are thus unproven
+                deployer.keep_as_good(outcome.desired)
+        elif plan.actions and not await deployer.validate(outcome):  # a rejected edit must leave no trace
+            self.wake("rejection")
+        else:
+            await self._update_servers(plan, outcome.desired)
+            if is_settled(plan):
+                await self._on_converged(planned, outcome)
+            if proven is outcome:
+                await deployer.write_soon(outcome)
+
+    async def _update_servers(self, step: Runtime | Reload, desired: Desired) -> None:
+        """Send the step's runtime commands, read the result back, and schedule the next step."""
+        running, actions = self.haproxy.running, step.actions
+        partial_query = self.polls.servers_after(running, actions, step.waits)
+        if running is None or not actions:
+            self.polls.request(self._clock())
+            return
+        sent_at = self._clock()
+        try:
+            done, after = await self.updater.apply(actions, running, self.observer.query, partial_query)
+        except ProxyError as error:
+            self.observer.forget()  # any number of the commands may have run
+            self.polls.request_now(self._clock())
+            rereads = "the daemon reads again what HAProxy runs"
+            effect = "HAProxy is reloaded instead" if self.updater.prefers_reload else rereads
+            log.error("runtime.failed", error=str(error), effect=effect)
+            return
+        with self._logging_overrides():
+            await self.observer.see(after, sent_at)
+        if not done:
+            self.polls.request(self._clock())
+            return
+        self.planner.note_actions(done, desired)
+        if self.weighting.are_trials(done):
+            self._journal.checks_switched(done)
+        else:
+            self._journal.servers_changed(done, step.waits, running.pid)
+        if done == actions and _only_awaits_first_checks(done, after):
+            self.polls.request_for_checks(self._clock())
+        else:
+            self.polls.expect_effect()
+            self.wakeup.set()
+
+    async def _work_toward_reload(self, plan: Reload, step: Plan, outcome: Outcome, proven: Outcome | None) -> None:
+        """Reload once that is due, which may take minutes. Until then, `step` keeps the last good revision current."""
+        is_first = not self._startup.is_complete and self.agent.snapshot is not None
+        self.deployer.request_reload(outcome.desired, at_once=is_first or self.rollout.goes_back)
+        if proven is not None and (running := self.haproxy.running) is not None:
+            if isinstance(step, Runtime | Reload) and (step.actions or step.waits):
+                await self._update_servers(step, proven.desired)
+            if self.rollout.last_good is not None and is_of_blueprint(proven.desired.structure, running.structure):
+                await self.deployer.write_soon(proven)
+        if await self.deployer.ready_to_reload(plan):
+            await self._reload(plan, outcome)
+
+    async def _reload(self, plan: Reload, outcome: Outcome) -> None:
+        trace = self._journal.detach_trace()
+        self.planner.expect_new_worker()
+        detour = None
+        if self.observer.silence.has_lost_socket:
+            detour = await self._deps.renderer.configuration(outcome.blueprint, outcome.aside())
+        try:
+            applied = await self.deployer.reload(outcome, plan, detour)
+        except ReloadPostponed:
+            self._journal.resume_trace(trace)
+            return
+        if applied is None:
+            self._journal.resume_trace(trace)
+            self.updater.on_reload_failed()
+            self.polls.request_now(self._clock())
+            self.wake("failure")
+            return
+        self.updater.on_reloaded()
+        mismatch = await self._read_back(applied, outcome)
+        self.deployer.finish_reload(outcome, plan, mismatch)
+        if not mismatch:
+            self._journal.reloaded(trace, plan, applied)
+            await self._prove(outcome)
+        self.wake("reload")
+
+    async def _read_back(self, applied: Applied, outcome: Outcome) -> str:
+        """Take the old worker's last overrides, and return how the new worker differs from what it should run."""
+        pid, members = applied.proof.worker_pid, len(outcome.table.entries)
+        if applied.last_state.backends is not None:
+            with self._logging_overrides():
+                await self._steps.run(partial(self.observer.see_last, applied.last_state.backends), members)
+        await self.observer.wait_for_worker(pid, 2 * outcome.blueprint.settings.proxy.socket_timeout_s)
+        compare = partial(self.planner.note_reload, outcome.desired, pid, self.haproxy.running)
+        return await self._steps.run(compare, members)
+
+    async def _on_converged(self, planned: Planned, outcome: Outcome) -> None:
+        """HAProxy runs the desired state, apart from servers that still drain."""
+        self._journal.end_trace()
+        if planned.futile:
+            return  # a reload has failed to make HAProxy run this configuration, so nothing is proven
+        await self._prove(outcome)
+        if not self._startup.is_complete and self.agent.snapshot is not None and self.haproxy.running is not None:
+            self._startup.is_complete = True
+            self._notifier.ready()
+            after_s = round(self._clock() - self._startup.began_at, 3)
+            log.info("daemon.ready", servers=self.decider.server_count, after_s=after_s)
+
+    async def _prove(self, outcome: Outcome) -> None:
+        if outcome.blueprint != self.rollout.last_good:
+            self.deployer.promote(outcome.blueprint)
+            self.decider.commit(outcome)
+        await self._deps.good_template.keep(outcome.blueprint.template)
+
+    # --- running and stopping --------------------------------------------------------------------------------------
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Reconcile until `stop` is set; then finish the pass, and leave HAProxy able to go on alone."""
+        stopped = asyncio.create_task(stop.wait(), name="stop")
+        stopped.add_done_callback(lambda _: self.wakeup.set())
+        try:
+            while not stop.is_set():
+                self._pass_began_at = self._clock()
+                self.version += 1
+                idle_s = await self._reconcile_guarded(stopped)
+                self._pass_began_at = None
+                self.version += 1
+                await self._sleep(idle_s)
+            self._notifier.stopping()
+            await self.hand_over()
+            await self.flush()
+        finally:
+            stopped.cancel()
+            await self.deployer.close()
+
+    async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:
+        """Make a pass, and return the seconds until the next. A bug must not end the daemon: a new poll may heal it."""
+        try:
+            await self.reconcile()
+            self._edits.note_verdict()
+            self._notifier.status(self._status_line)
+            return self.seconds_to_next_pass()
+        except Exception:
+            log.exception("reconcile.failed", effect="the daemon reads again what HAProxy runs")
+            self._journal.metrics.turn_failed()
+            self.observer.forget()
+            self.deployer.on_bug()
+            await asyncio.wait({stopped}, timeout=AFTER_BUG_S)
+            return 0.0
+
+    def seconds_to_next_pass(self) -> float:
+        now, decision = self._clock(), self.decider.decision
+        deadlines = decision.review_at if decision else None, self._stale_at, self._startup.first_file_at
+        times = [self.polls.due_at, *(at for at in deadlines if at is not None and at > now)]
+        if (deploy_at := self.deployer.due_at) is not None:
+            times.append(deploy_at)
+        return max(0.0, min(times) - now)
+
+    async def _sleep(self, max_s: float) -> None:
+        if self.wakeup.is_set():
+            await asyncio.sleep(0)  # back-to-back passes must not starve the other tasks
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(max_s):
+                await self.wakeup.wait()
+
+    async def hand_over(self) -> None:
+        """Undo what HAProxy could not recover from without the daemon: disabled checks and lowered weights."""
+        if not self.weighting.weights:
+            return
+        try:
+            async with asyncio.timeout(HAND_OVER_WITHIN_S):
+                running = await self.observer.poll(HAND_OVER_WITHIN_S)
+                if running is not None and (actions := tuple(self.weighting.handover(running, self._clock()))):
+                    done, _ = await self.updater.apply(actions, running, self.observer.query)
+                    self._journal.servers_changed(done, (), running.pid)
+        except (ProxyError, TimeoutError) as error:
+            effect = "lowered weights and ignored checks may stay until the daemon runs again"
+            log.error("runtime.failed", error=str(error) or "HAProxy did not respond in time", effect=effect)
+
+    async def flush(self) -> None:
+        """Write what the file still lacks: HAProxy may be restarted next."""
+        await self.deployer.wait_for_file()
+        outcome = self.decider.outcome
+        if outcome is None or not self.deployer.is_write_pending:
+            return
+        if proven := await self.decider.proven(outcome, self._clock()):
+            await self.deployer.write_now(proven, is_last_chance=True)
+
+    # --- for the rest of the daemon --------------------------------------------------------------------------------
+
+    def wake(self, trigger: Word) -> None:
+        self._journal.wake(trigger)
+        self.wakeup.set()
+
+    def reread(self) -> None:
+        """Read settings and template again, even rejected ones: what they lacked may exist now."""
+        self._must_reread = True
+        self.wake("file")
+
+    def override_guard(self) -> None:
+        self.decider.override_guard()
+        self.wake("operator")
+
+    @property
+    def watchers(self) -> tuple[Callable[[], Coroutine[Any, Any, None]], ...]:
+        """The tasks that wake the loop when one of its inputs changes. Each runs until it is cancelled."""
+        wake = partial(self.wake, "file")
+        return partial(self._edits.run, wake), partial(self.certificates.run, wake), *self.weighting.watchers
+
+    @property
+    def is_alive(self) -> bool:
+        """False once a pass has outlasted all of its timeouts together."""
+        if self._pass_began_at is None:
+            return True
+        proxy = self.rollout.newest.settings.proxy
+        max_s = 2 * proxy.validate_timeout_s + proxy.reload_timeout_s + MAX_REQUESTS_PER_PASS * proxy.socket_timeout_s
+        return self._clock() < self._pass_began_at + max_s
+
+    def report(self) -> Report:
+        agent, haproxy, decider, deployer = self.agent, self.haproxy, self.decider, self.deployer
+        settings = self.rollout.last_good_or_candidate.settings
+        return Report(
+            version=__version__,
+            pid=os.getpid(),
+            now=self._clock(),
+            started_at=self._startup.began_at,
+            complete=self._startup.is_complete,
+            table=self.membership.table,
+            decision=decider.decision,
+            view=decider.outcome.view if decider.outcome else None,
+            weights=self.weighting.weights,
+            planned=self.planner.planned,
+            template_servers=self.membership.template_servers,
+            refused=self.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
+            desired=decider.generation,
+            on_disk=deployer.generation,
+            running=haproxy.running,
+            runs=haproxy.generation,
+            health=self.health.servers,
+            check_details=self._check_details,
+            health_score=agent.health_score,
+            own_address=decider.own_address,
+            encrypted=agent.snapshot.encrypted if agent.snapshot else None,
+            limits=settings.policy,
+            agent_since=agent.reachability.since,
+            agent_error=agent.reachability.error,
+            proxy_since=haproxy.reachability.since,
+            proxy_error=haproxy.reachability.error,
+            blueprint_error=self.rollout.error,
+            action_error=deployer.error,
+            config_file_pending=deployer.is_write_pending,
+            departed=self.planner.transitions.departed,
+            penalties=self.membership.penalties,
+            services=settings.services,
+            http_bind=settings.client_binds,
+            keeps_counters=settings.proxy.keep_counters,
+            certificates=self.certificates.files,
+            time_of_day=self.certificates.time_of_day(),
+            check_interval_factors=decider.check_interval_factors,
+            reloads=deployer.reloads,
+            reloads_failed=deployer.reloads_failed,
+            last_reload=deployer.last_reload,
+        )
+
+    @property
+    def _status_line(self) -> str:
+        errors = {
+            "Serf": self.agent.reachability.error,
+            "HAProxy": self.haproxy.reachability.error,
+            "edit": self.rollout.error,
+            "apply": self.deployer.error,
+        }
+        problems = (f"{side}: {error.splitlines()[0]}" for side, error in errors.items() if error)
+        return "; ".join((f"{self.decider.server_count} servers", *problems))
+
+    @property
+    def _check_details(self) -> CheckDetails:
+        return CheckDetails(self.rollout.last_good_or_candidate.check_requests, self.observer.check_statuses)
+
+    @property
+    def _stale_at(self) -> float | None:
+        return self.agent.stale_at(self.rollout.last_good_or_candidate.settings.policy.stale_after_s)
+
+
+def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
+    """True if all actions added servers that are still unchecked: the next step then depends on a later poll."""
+    return all(
+        isinstance(action, AddServer)
+        and (server := running.backends.get(action.service, {}).get(action.name)) is not None
+        and not server.checked
+        for action in done
+    )
+
+
+class _Startup:
+    """The bounded waits of a daemon that has just started."""
+
+    def __init__(self, agent: AgentState, rollout: Rollout, now: float) -> None:
+        self.began_at = now
+        self.is_complete = False
+        """Whether HAProxy has converged once on the agent's members."""
+        self.first_file_at: float | None = None
+        """When the first file is written even without servers; None unless it is being held back."""
+        self._agent = agent
+        self._rollout = rollout
+        self._decide_at: float | None = None
+        self._has_logged = False
+
+    def has_waited_enough(self, now: float) -> bool:
+        """Return whether to give up on the side that is still missing. The first call starts the wait."""
+        if self._decide_at is None:
+            self._decide_at = now + BEGIN_WITHIN_S
+        return now >= self._decide_at
+
+    def awaits_servers(self, now: float) -> bool:
+        """Return whether to hold back a first file without servers: a new agent lists only itself until it joins."""
+        agent, seeds = self._agent, self._rollout.last_good_or_candidate.settings.serf.seeds
+        expects_members = agent.snapshot is not None and (agent.joins or seeds or len(agent.snapshot.records) > 1)
+        until = self.began_at + BEGIN_WITHIN_S
+        if not expects_members:
+            until = min(until, agent.reachability.since + LOG_WITHIN_S)
+        self.first_file_at = until if now < until else None
+        if now < until and expects_members and not self._has_logged:
+            self._has_logged = True
+            log.info(
+                "config_file.postponed",
+                max_s=round(until - now, 3),
+                effect="HAProxy starts with the first server: without one it would answer each request with 503",
+            )
+        return now < until
