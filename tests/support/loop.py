@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from rosterd.config.edits import Edits
-from rosterd.config.files import Sources, TemplateText
+from rosterd.config.files import Sources, TemplateFiles
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision
@@ -167,7 +167,7 @@ class Loop:
         self.edits = Edits(
             self.rollout,
             Sources(None, self.template_file),
-            TemplateText(self.template_file, self.blueprint.template.source, ""),
+            TemplateFiles(self.template_file, self.blueprint.template.source, ""),
             lambda _files: None,
             combine_in_process,
             self.clock,

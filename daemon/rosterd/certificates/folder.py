@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rosterd.certificates.changes import BadCertificate, Certificate, FileResult, KeyMissing
 from rosterd.config.edits import Watcher
-from rosterd.config.files import FileChange, Look, Looks, Settling, look_of
+from rosterd.config.files import FileChange, FileState, FileStates, Settling, state_of_file
 from rosterd.settings.values import FILE_NAME
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import read_regular, stamp_of
@@ -154,7 +154,7 @@ class WatchedFolder:
         self._clock = clock
         self._reader = FileReader()
         self._settling = Settling({})
-        self._results: Mapping[str, tuple[Looks, FileResult]] = {}
+        self._results: Mapping[str, tuple[FileStates, FileResult]] = {}
 
     @property
     def due_at(self) -> float | None:
@@ -178,7 +178,7 @@ class WatchedFolder:
             looks = await self._reader.run(partial(_looks_in, self.path, settling.known))
         except FilesHang:
             return False
-        settling.known = {**dict.fromkeys(looks, Look()), **settling.known}  # a new file is a changed one
+        settling.known = {**dict.fromkeys(looks, FileState()), **settling.known}  # a new file is a changed one
         return settling.look(looks, self._clock())
 
     async def read(self) -> Mapping[str, FileResult]:
@@ -187,7 +187,7 @@ class WatchedFolder:
         looks = await self._reader.run(partial(_looks_in, self.path, self._settling.known))
         if not self._settling.known:
             self._settling.known = looks
-        present = {name: {path: looks.get(path, Look()) for path in each.paths} for name, each in sources.items()}
+        present = {name: {path: looks.get(path, FileState()) for path in each.paths} for name, each in sources.items()}
         results = {name: found for name, found in self._results.items() if found[0] == present.get(name)}
         changed = [(name, source) for name, source in sources.items() if name not in results]
         for start in range(0, len(changed), FILES_AT_A_TIME):
@@ -197,7 +197,7 @@ class WatchedFolder:
         return {name: results[name][1] for name in sources}
 
 
-def _looks_in(folder: Path, known: Looks) -> Looks:
+def _looks_in(folder: Path, known: FileStates) -> FileStates:
     """Return the state of the files of a folder, and of those that were in it."""
     try:
         present = [path for source in sources_in(folder).values() for path in source.paths]
@@ -207,5 +207,5 @@ def _looks_in(folder: Path, known: Looks) -> Looks:
     return {path: _look_of(path, known.get(path)) for path in dict.fromkeys((*remembered, *present))}
 
 
-def _look_of(path: Path, known: Look | None) -> Look:
-    return known if known is not None and known.stamp == stamp_of(path) else look_of(path)
+def _look_of(path: Path, known: FileState | None) -> FileState:
+    return known if known is not None and known.stamp == stamp_of(path) else state_of_file(path)

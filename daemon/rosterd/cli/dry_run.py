@@ -30,7 +30,8 @@ from rosterd.config.files import Sources, load_within, template_within
 from rosterd.config.last_good import check_state_dir
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
-from rosterd.config.revision import ConfigRevision, is_of_blueprint
+from rosterd.config.revision import ConfigRevision, is_of_revision
+from rosterd.config.template_engine import ignored_lines
 from rosterd.config.template_rules import ignored_settings
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service
@@ -101,7 +102,7 @@ async def blueprint_of(loaded: Settings, settings_file: Path | None, renderer: R
         for name in read_within(partial(sources.old_names, text)):
             click.echo(f"rosterd: warning: {name}", err=True)
         read_within(partial(check_state_dir, loaded.proxy.state_dir))
-    return await renderer.blueprint(loaded, text.template())
+    return await renderer.revision(loaded, text.template())
 
 
 # What `check` and `plan` say of the certificates for HTTPS.
@@ -313,7 +314,7 @@ def _situation(
         running=running,
         text=text_on_disk(texts, running, template_servers_of(desired, running, blueprint)),
         seen=PlanningContext(_NOW, departed=departed),
-        on_trial=running.structure != "" and not is_of_blueprint(desired.structure, running.structure),
+        on_trial=running.structure != "" and not is_of_revision(desired.structure, running.structure),
         left=frozenset(Reason(ReasonKind(row["kind"]), row["detail"]) for row in left),
     )
 
@@ -488,6 +489,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     blueprint.check_rules()
     check_against_daemon(blueprint)
     warnings += (*ambiguous_ports(loaded.services), *ignored_settings(blueprint.template, loaded))
+    warnings += ignored_lines(blueprint.template)
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)

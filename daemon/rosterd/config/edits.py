@@ -18,7 +18,7 @@ from watchdog.observers import Observer
 from watchdog.observers.api import BaseObserver, ObservedWatch
 
 from rosterd.compat import OldName
-from rosterd.config.files import FileChange, Looks, Settling, Sources, TemplateText, looks_of
+from rosterd.config.files import FileChange, FileStates, Settling, Sources, TemplateFiles, states_of_files
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
@@ -186,9 +186,9 @@ RETRY_S = 10.0
 class _Read:
     """The contents that were read, and the state of the files after that."""
 
-    text: TemplateText
+    text: TemplateFiles
     settings: Settings | SettingsError
-    looks: Looks
+    looks: FileStates
     old_names: list[OldName]
 
 
@@ -199,7 +199,7 @@ class Edits:
         self,
         rollout: Rollout,
         sources: Sources,
-        text: TemplateText,
+        text: TemplateFiles,
         follow: Callable[[Iterable[Path]], object],
         combine: Callable[[Settings, Template], Awaitable[ConfigRevision]],
         clock: Callable[[], float],
@@ -329,7 +329,7 @@ class Edits:
             await self._note_unseen_changes()
         if not self._settling.is_under_way:
             return None
-        looks = await self._reader.run(partial(looks_of, self._files))
+        looks = await self._reader.run(partial(states_of_files, self._files))
         if not self._settling.look(looks, self._clock()):
             return None
         self._is_trying = True
@@ -395,12 +395,12 @@ class Edits:
 
     def _read_all(self) -> _Read:
         """Read all files and update the watched ones; this runs in a thread."""
-        text, settings = self._sources.template_text(), self._read_settings()
+        text, settings = self._sources.template_files(), self._read_settings()
         files = self._files_of(text)
         self._follow(files)
-        return _Read(text, settings, looks_of(files), self._sources.old_names(text))
+        return _Read(text, settings, states_of_files(files), self._sources.old_names(text))
 
-    def _files_of(self, text: TemplateText) -> tuple[Path, ...]:
+    def _files_of(self, text: TemplateFiles) -> tuple[Path, ...]:
         return tuple(dict.fromkeys((*self._sources.edited, *text.files)))
 
     def _have_changed_again(self, read: _Read) -> bool:

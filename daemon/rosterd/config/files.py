@@ -61,7 +61,7 @@ class FileChange(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class FileState:
     """The state of a file: `stamp` changes with it, and `content` is a digest of its content.
 
     Both are empty for an absent file. `content` is empty for an unreadable file too; an empty file has a digest.
@@ -72,7 +72,7 @@ class Look:
     size: int = 0
 
 
-Looks = Mapping[Path, Look]
+FileStates = Mapping[Path, FileState]
 
 _QUIET_S = {FileChange.REPLACED: 0.0, FileChange.UNSEEN: UNSEEN_QUIET_S}
 _WEAK = frozenset({FileChange.TOUCHED, FileChange.UNSEEN, FileChange.ASKED})
@@ -86,7 +86,7 @@ class _Unsettled:
     since: float
     changed_at: float
     change: FileChange
-    look: Look | None = None
+    look: FileState | None = None
 
     @property
     def quiet_s(self) -> float:
@@ -109,7 +109,7 @@ class _Unsettled:
 class Settling:
     """The changed files of one edit, until all of them are complete."""
 
-    known: Looks
+    known: FileStates
     """The state of the files when they were last read."""
     _files: dict[Path, _Unsettled] = field(default_factory=dict)
 
@@ -134,13 +134,13 @@ class Settling:
         if change not in _WEAK:
             file.change = change
 
-    def look(self, looks: Looks, now: float) -> bool:
+    def look(self, looks: FileStates, now: float) -> bool:
         """Note the state of the files. True if all changed ones are complete: the edit ends and must be read now."""
         for path, look in looks.items():
             if path not in self._files and look != self.known.get(path, look):
                 self.note(path, FileChange.UNSEEN, now)
         for path, file in self._files.items():
-            look = looks.get(path, Look())
+            look = looks.get(path, FileState())
             if file.look is not None and file.look != look:
                 file.changed_at = now
             file.look = look
@@ -158,7 +158,7 @@ class Settling:
 
 
 @dataclass(frozen=True, slots=True)
-class TemplateText:
+class TemplateFiles:
     """The contents of a template that were read, and all files that it needs, whether or not they exist."""
 
     path: Path
@@ -192,7 +192,7 @@ class Sources:
         """Read the settings. Raises `SettingsError` with all mistakes in them."""
         return load(self.settings_file)
 
-    def old_names(self, text: TemplateText) -> list[compat.OldName]:
+    def old_names(self, text: TemplateFiles) -> list[compat.OldName]:
         """Return the deprecated names in the settings and in a template."""
         files = {str(text.path): text.source} | {part.label: part.source for part in text.parts}
         in_template = (name for label, source in files.items() for name in compat.old_names_in_template(source, label))
@@ -200,15 +200,15 @@ class Sources:
 
     def template(self) -> Template:
         """Read the template. Raises `TemplateError` with the name of a file that cannot be read."""
-        return self.template_text().template()
+        return self.template_files().template()
 
-    def template_text(self) -> TemplateText:
+    def template_files(self) -> TemplateFiles:
         """Read the template and the files that it includes."""
         path = self.template_file
         try:
             source = read_or_reason(path)
         except Unreadable as error:
-            return TemplateText(path, "", f"{path}: {error}; {self._remedy()}", files=(path,))
+            return TemplateFiles(path, "", f"{path}: {error}; {self._remedy()}", files=(path,))
         parts: dict[str, Part] = {}
         absent: dict[str, str] = {}
         room = MAX_SOURCE - len(source)
@@ -230,7 +230,7 @@ class Sources:
             names += _included_names(parts[name].source, str(file)) if room >= 0 else ()
         files = (path, *(path.parent / name for name in sorted({*parts, *absent} - {SHIPPED})))
         why = "" if room >= 0 else f"{path}: is larger than {MAX_SOURCE} characters with the files that it includes"
-        return TemplateText(path, source, why, tuple(parts.values()), absent, files)
+        return TemplateFiles(path, source, why, tuple(parts.values()), absent, files)
 
     def _remedy(self) -> str:
         """Return what helps if the template cannot be read: without a settings file, that is what is missing."""
@@ -267,27 +267,27 @@ def load_within(settings_file: Path | None) -> Settings:
         raise SettingsError((f"{settings_file}: {error}",)) from error
 
 
-def template_within(sources: Sources) -> TemplateText:
+def template_within(sources: Sources) -> TemplateFiles:
     """Read the template and the files that it includes. Raises `TemplateError` if they do not answer."""
     try:
-        return read_within(sources.template_text)
+        return read_within(sources.template_files)
     except FilesHang as error:
         raise TemplateError(f"{sources.template_file}: {error}") from error
 
 
-def looks_of(files: Iterable[Path]) -> Looks:
+def states_of_files(files: Iterable[Path]) -> FileStates:
     """Return the current state of these files, with digests of their contents."""
-    return {path: look_of(path) for path in files}
+    return {path: state_of_file(path) for path in files}
 
 
-def look_of(path: Path) -> Look:
+def state_of_file(path: Path) -> FileState:
     """Return the current state of a file, with a digest of its content if it can be read."""
     stamp = stamp_of(path)
     try:
         content = read_regular(path)
     except OSError:
-        return Look(stamp)
-    return Look(stamp, blake2b(content, digest_size=16).digest(), len(content))
+        return FileState(stamp)
+    return FileState(stamp, blake2b(content, digest_size=16).digest(), len(content))
 
 
 class Unreadable(Exception):

@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from rosterd import compat
-from rosterd.config.files import TemplateText, Unreadable, shipped_template
+from rosterd.config.files import TemplateFiles, Unreadable, shipped_template
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
@@ -123,7 +123,7 @@ def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
             raise ValueError(f"the file is damaged (it has no template with parts): {remedy}")
 
 
-async def first_rollout(settings: Settings, text: TemplateText, renderer: Renderer) -> Rollout:
+async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Renderer) -> Rollout:
     """Return the rollout at the start: from the template on disk, or from the last good one if that is broken.
 
     Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
@@ -132,10 +132,10 @@ async def first_rollout(settings: Settings, text: TemplateText, renderer: Render
     check_state_dir(settings.proxy.state_dir)
     kept = GoodTemplate(settings.proxy.state_dir).read()
     if kept is None or (not text.error and text.template() == kept):  # as at each start without an edit
-        return Rollout(await renderer.blueprint(settings, text.template()), None)
+        return Rollout(await renderer.revision(settings, text.template()), None)
     good = await _last_good(settings, kept, renderer)
     try:
-        blueprint = await renderer.blueprint(settings, text.template())
+        blueprint = await renderer.revision(settings, text.template())
         if good is not None:
             blueprint.check_rules()
     except TemplateError:
@@ -147,10 +147,10 @@ async def first_rollout(settings: Settings, text: TemplateText, renderer: Render
 
 async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:
     with contextlib.suppress(TemplateError):
-        return await renderer.blueprint(settings, kept)
+        return await renderer.revision(settings, kept)
     # After a rollback, the copy has the shipped template of a later version, whose variables may not exist here.
     with contextlib.suppress(TemplateError, Unreadable):
         parts = tuple(shipped_template() if part.name == SHIPPED else part for part in kept.parts)
         if parts != kept.parts:
-            return await renderer.blueprint(settings, replace(kept, parts=parts))
+            return await renderer.revision(settings, replace(kept, parts=parts))
     return None

@@ -86,7 +86,7 @@ class Renderer:
         self._repeatable: tuple[object, ...] = ()
         """What the process has of the last request, if that was for changed lines."""
 
-    async def blueprint(self, settings: Settings, template: Template) -> ConfigRevision:
+    async def revision(self, settings: Settings, template: Template) -> ConfigRevision:
         """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
         return ConfigRevision.of(settings, template, await self.texts(template, trial_of(settings), MAX_FRAME))
 
@@ -175,7 +175,7 @@ async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings,
     The start of a process takes most of the time of an edit. The template that is in force needs none.
     """
     if template == rollout.last_good_or_candidate.template:
-        return await renderer.blueprint(settings, template)
+        return await renderer.revision(settings, template)
     return await combine_apart(settings, template)
 
 
@@ -185,7 +185,7 @@ async def combine_apart(settings: Settings, template: Template) -> ConfigRevisio
     What an edit's template does to that process is no concern of the one that renders what is in force.
     """
     with contextlib.closing(Renderer()) as renderer:
-        return await renderer.blueprint(settings, template)
+        return await renderer.revision(settings, template)
 
 
 def _end(code: int | None) -> str:

@@ -33,7 +33,7 @@ JOINT = "-"
 """The separator of the two digests in a structure: the digest of the blueprint, and that of the text's frame."""
 
 
-def is_of_blueprint(structure: str, other: str) -> bool:
+def is_of_revision(structure: str, other: str) -> bool:
     """True if both structures have the same template and settings, so that only servers differ between the texts."""
     return structure.partition(JOINT)[0] == other.partition(JOINT)[0]
 

@@ -5,10 +5,8 @@ Pure, and fast to import: the rendering process imports this module instead of t
 
 from __future__ import annotations
 
-import pickle
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -120,13 +118,6 @@ class Loops(NamedTuple):
 
     nonempty: frozenset[str]
     changed: tuple[ServiceView, ...] | None = None
-
-
-@lru_cache(maxsize=1)
-def known_variables(pickled: bytes) -> Variables:
-    """Return variables that the parent sends with each change, without reading them again."""
-    variables: Variables = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
-    return variables
 
 
 class Separated(NamedTuple):

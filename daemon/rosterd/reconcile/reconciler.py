@@ -26,7 +26,7 @@ from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.renderer import IncrementalRenderer
-from rosterd.config.revision import is_of_blueprint
+from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
@@ -374,7 +374,7 @@ class Reconciler:
         if proven is not None and (running := self.haproxy.running) is not None:
             if isinstance(step, Runtime | Reload) and (step.actions or step.waits):
                 await self._update_servers(step, proven.desired)
-            if self.rollout.last_good is not None and is_of_blueprint(proven.desired.structure, running.structure):
+            if self.rollout.last_good is not None and is_of_revision(proven.desired.structure, running.structure):
                 await self.deployer.write_soon(proven)
         if await self.deployer.ready_to_reload(plan):
             await self._reload(plan, outcome)

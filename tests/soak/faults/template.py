@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import TYPE_CHECKING, ClassVar
 
-from rosterd.config.revision import is_of_blueprint
+from rosterd.config.revision import is_of_revision
 from tests.soak.faults.fault import Fault
 from tests.soak.schedule import Part
 
@@ -25,7 +25,7 @@ def with_header(template: str, value: str) -> str:
 
 def runs_template_of(structure: str, running: Running | None) -> bool:
     """Return True if HAProxy answers and runs a text of the same template as that structure. Its servers may differ."""
-    return running is not None and bool(running.structure) and is_of_blueprint(running.structure, structure)
+    return running is not None and bool(running.structure) and is_of_revision(running.structure, structure)
 
 
 def runs_other_template(structure: str, running: Running | None) -> bool:
@@ -33,7 +33,7 @@ def runs_other_template(structure: str, running: Running | None) -> bool:
 
     Without an answer, no edit is known to be in force.
     """
-    return running is not None and bool(running.structure) and not is_of_blueprint(running.structure, structure)
+    return running is not None and bool(running.structure) and not is_of_revision(running.structure, structure)
 
 
 class Edited(Fault):

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from rosterd.config.revision import ConfigRevision, is_of_blueprint, template_servers_in
+from rosterd.config.revision import ConfigRevision, is_of_revision, template_servers_in
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
@@ -32,7 +32,7 @@ class TestBlueprint:
 
     def test_structures_of_one_blueprint_share_the_part_before_the_dash(self) -> None:
         """A structure without a dash is that of the blueprint itself."""
-        assert [is_of_blueprint("a-1", other) for other in ("a-2", "a", "b-1", "")] == [True, True, False, False]
+        assert [is_of_revision("a-1", other) for other in ("a-2", "a", "b-1", "")] == [True, True, False, False]
 
     def test_structure_depends_on_settings_and_template(self) -> None:
         """Another template or other settings lead to another structure."""

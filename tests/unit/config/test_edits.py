@@ -40,7 +40,7 @@ class Editor:
         self.settings.write_text("# defaults\n", encoding="utf-8")
         self.template.write_text(WHOLE_TEMPLATE, encoding="utf-8")
         self.sources = Sources(self.settings, self.template)
-        text = self.sources.template_text()
+        text = self.sources.template_files()
         self.good = blueprint_of(self.sources.settings(), text.template())
         self.rollout = Rollout(self.good, None)
         self.rollout.prove(self.good)
@@ -187,7 +187,7 @@ async def test_edit_that_could_not_be_rendered_for_lack_of_memory_is_retried(edi
             raise error
         return await combine_in_process(settings, template)
 
-    text = editor.sources.template_text()
+    text = editor.sources.template_files()
     editor.edits = Edits(editor.rollout, editor.sources, text, editor.watch, combine, lambda: editor.now)
     editor.write(editor.template, WHOLE_TEMPLATE + "# edited\n")
     with capture_logs() as logs:
@@ -235,7 +235,7 @@ async def test_file_that_changes_while_it_is_read_is_read_again(editor: Editor) 
         for text in steps:
             editor.template.write_text(WHOLE_TEMPLATE + text, encoding="utf-8")
 
-    text = editor.sources.template_text()
+    text = editor.sources.template_files()
     editor.edits = Edits(editor.rollout, editor.sources, text, write_meanwhile, combine_in_process, lambda: editor.now)
     editor.write(editor.template, WHOLE_TEMPLATE + "# first\n")
     assert not await editor.edits.read()
@@ -264,7 +264,7 @@ async def test_loop_is_woken_by_a_new_blueprint(editor: Editor) -> None:
     editor.edits = Edits(
         editor.rollout,
         editor.sources,
-        editor.sources.template_text(),
+        editor.sources.template_files(),
         editor.watch,
         combine_in_process,
         time.monotonic,

@@ -25,7 +25,7 @@ def written(directory, source, **others):
     """Return the files as read, with the template under the name that the shipped one has too."""
     for name, text in {"haproxy.cfg.j2": source, **others}.items():
         (directory / name).write_text(text, encoding="utf-8")
-    return Sources(None, directory / "haproxy.cfg.j2").template_text()
+    return Sources(None, directory / "haproxy.cfg.j2").template_files()
 
 
 def test_template_without_blocks_is_the_shipped_one_and_only_its_own_file_is_watched(tmp_path):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.files import Sources, looks_of
+from rosterd.config.files import Sources, states_of_files
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.template import MAX_SOURCE
 from rosterd.config.template_engine import compiled
@@ -75,7 +75,7 @@ def test_template_that_is_too_large_with_its_included_files_is_refused(sources: 
     part.write_text(remark, encoding="utf-8")
     with pytest.raises(TemplateError, match=f"^{sources.template_file}: is larger than {MAX_SOURCE} characters with"):
         sources.template()
-    assert sources.template_text().files == (sources.template_file, part)
+    assert sources.template_files().files == (sources.template_file, part)
 
 
 def test_good_template_is_kept_for_the_next_start(sources: Sources, state_dir: Path) -> None:
@@ -151,14 +151,14 @@ def test_kept_template_that_looks_like_json_is_read_as_its_text(state_dir: Path)
 def test_missing_and_unreadable_files_have_a_fingerprint(tmp_path: Path) -> None:
     """Their creation or an edit changes the fingerprint."""
     file = tmp_path / "a.j2"
-    absent = looks_of([file])
+    absent = states_of_files([file])
     file.mkdir()
-    folder = looks_of([file])
+    folder = states_of_files([file])
     file.rmdir()
     file.write_text("a", encoding="utf-8")
-    text = looks_of([file])
+    text = states_of_files([file])
     file.write_text("b", encoding="utf-8")
-    looks = [absent, folder, text, looks_of([file])]
+    looks = [absent, folder, text, states_of_files([file])]
     assert all(one != other for index, one in enumerate(looks) for other in looks[:index])
 
 
@@ -188,7 +188,7 @@ class TestIncludes:
         (folder / "b.j2").write_text("b", encoding="utf-8")
         source = "{% include 'parts/a.j2' %}{% include 'b.j2' %}{% include 'c.j2' ignore missing %}"
         sources.template_file.write_text(source, encoding="utf-8")
-        text = sources.template_text()
+        text = sources.template_files()
         names = ("b.j2", "c.j2", "parts/a.j2")
         assert text.files == (sources.template_file, *(folder / name for name in names))
         assert [part.name for part in text.template().parts] == ["b.j2", "parts/a.j2"]
@@ -205,7 +205,7 @@ class TestIncludes:
     def test_each_tag_that_names_a_file_is_found(self, sources: Sources, source: str) -> None:
         """The tag may have no blank, Jinja's signs for white space, or two lines."""
         sources.template_file.write_text(source, encoding="utf-8")
-        assert sources.template_text().files[1:] == (sources.template_file.parent / "a.j2",)
+        assert sources.template_files().files[1:] == (sources.template_file.parent / "a.j2",)
 
     def test_unreadable_included_file_is_named_with_the_line_of_its_tag(self, sources: Sources) -> None:
         """A missing file is watched, because it may be created later."""
@@ -213,7 +213,7 @@ class TestIncludes:
         expected = f"^{sources.template_file}:2: a.j2 cannot be read: No such file or directory; it has to be in"
         with pytest.raises(TemplateError, match=expected):
             compiled(sources.template())
-        assert sources.template_file.parent / "a.j2" in sources.template_text().files
+        assert sources.template_file.parent / "a.j2" in sources.template_files().files
         (sources.template_file.parent / "a.j2").write_bytes(b"\xff")
         with pytest.raises(TemplateError, match=r":2: a\.j2 is not UTF-8 \(byte 0\)"):
             compiled(sources.template())

@@ -25,10 +25,10 @@ class RecordingRenderer(Renderer):
         super().__init__()
         self.template_names: list[str] = []
 
-    async def blueprint(self, settings: Settings, template: Template) -> ConfigRevision:
+    async def revision(self, settings: Settings, template: Template) -> ConfigRevision:
         """Record the template's name and make the blueprint."""
         self.template_names.append(template.label)
-        return await super().blueprint(settings, template)
+        return await super().revision(settings, template)
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ async def start(directory: Path, source: str, renderer: Renderer) -> Rollout:
     (directory / "t.j2").write_text(source, encoding="utf-8")
     settings = Settings(proxy=ProxySettings(state_dir=directory))
     await GoodTemplate(directory).keep(Template("of an earlier run", GOOD))
-    return await first_rollout(settings, Sources(None, directory / "t.j2").template_text(), renderer)
+    return await first_rollout(settings, Sources(None, directory / "t.j2").template_files(), renderer)
 
 
 async def test_unchanged_template_is_compiled_once_at_a_start(tmp_path: Path, renderer: RecordingRenderer) -> None:

@@ -52,8 +52,8 @@ async def test_harmful_or_broken_template_is_refused_and_the_next_one_rendered(
     renderer: Renderer, source: str, error: str
 ) -> None:
     with pytest.raises(TemplateError, match=f"^t.j2.*{error}"):
-        await renderer.blueprint(Settings(), Template("t.j2", MARK + source))
-    assert (await renderer.blueprint(Settings(), Template("t.j2", MARK))).structure != ""
+        await renderer.revision(Settings(), Template("t.j2", MARK + source))
+    assert (await renderer.revision(Settings(), Template("t.j2", MARK))).structure != ""
 
 
 async def test_length_limit_does_not_apply_to_the_text_of_many_services(renderer: Renderer) -> None:
@@ -76,11 +76,11 @@ async def test_renderer_recovers_from_a_lack_of_file_descriptors() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (3, hard))
     try:
         with pytest.raises(RenderFailed, match=r"^t.j2: cannot be rendered: .*: .*Too many open files"):
-            await starved.blueprint(Settings(), template)
+            await starved.revision(Settings(), template)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     try:
-        assert (await starved.blueprint(Settings(), template)).structure != ""
+        assert (await starved.revision(Settings(), template)).structure != ""
     finally:
         starved.close()
 
@@ -93,16 +93,16 @@ async def test_modules_of_the_current_directory_are_not_loaded(
         (tmp_path / f"{name}.py").write_text("raise SystemExit(1)\n", encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     renderer.close()
-    assert (await renderer.blueprint(Settings(), Template("t.j2", MARK))).structure != ""
+    assert (await renderer.revision(Settings(), Template("t.j2", MARK))).structure != ""
 
 
 async def test_killed_process_is_replaced() -> None:
     others = set(rendering_processes(os.getpid()))
     with closing(Renderer()) as renderer:
-        before = await renderer.blueprint(Settings(), Template("t.j2", MARK))
+        before = await renderer.revision(Settings(), Template("t.j2", MARK))
         (process,) = set(rendering_processes(os.getpid())) - others
         os.kill(process, signal.SIGKILL)
-        assert await renderer.blueprint(Settings(), Template("t.j2", MARK)) == before
+        assert await renderer.revision(Settings(), Template("t.j2", MARK)) == before
         (successor,) = set(rendering_processes(os.getpid())) - others
         assert successor != process
 
@@ -111,18 +111,18 @@ async def test_process_killed_for_its_processor_time_is_an_error_of_the_template
     """The template is not rendered again. tests/integration/test_files_that_hang.py tests an endless template."""
     others = set(rendering_processes(os.getpid()))
     with closing(Renderer()) as renderer:
-        await renderer.blueprint(Settings(), Template("t.j2", MARK))
+        await renderer.revision(Settings(), Template("t.j2", MARK))
         (process,) = set(rendering_processes(os.getpid())) - others
         os.kill(process, signal.SIGPROF)
         with pytest.raises(TemplateError, match=r"^t\.j2: rendering takes more than 2 s of processor time: is there"):
-            await renderer.blueprint(Settings(), Template("t.j2", MARK))
-        assert (await renderer.blueprint(Settings(), Template("t.j2", MARK))).structure != ""
+            await renderer.revision(Settings(), Template("t.j2", MARK))
+        assert (await renderer.revision(Settings(), Template("t.j2", MARK))).structure != ""
 
 
 async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer: Renderer) -> None:
     """Tests of the loop render without a separate process."""
     source = "{% for server in services[0].servers %}server {{ server.name }}\n{% endfor %}"
-    blueprint = await renderer.blueprint(Settings(), Template("t.j2", MARK + source))
+    blueprint = await renderer.revision(Settings(), Template("t.j2", MARK + source))
     view, in_process = PolicyInput(served={}, answering={}, health_score=0), InProcessRenderer()
     outcome = outcome_of(table_of(record("web-1")), blueprint, view, 0.0)
     assert outcome.desired == await renderer.desired(blueprint, outcome.decision.backends)
@@ -143,7 +143,7 @@ async def test_edit_of_the_settings_alone_starts_no_process(monkeypatch: pytest.
     """The start takes most of the time of an edit. Only a new template is tried in a separate process."""
     template = Template("t.j2", MARK)
     with closing(Renderer()) as renderer:
-        rollout = Rollout(await renderer.blueprint(Settings(), template), None)
+        rollout = Rollout(await renderer.revision(Settings(), template), None)
         monkeypatch.setattr("sys.executable", "/nowhere")  # no other process can be started
         assert await combine_edit(renderer, rollout, Settings(), template) == rollout.newest
         with pytest.raises(TemplateError, match="cannot be rendered"):

@@ -13,8 +13,8 @@ from rosterd.config.files import (
     QUIET_S,
     UNSEEN_QUIET_S,
     FileChange,
-    Look,
-    Looks,
+    FileState,
+    FileStates,
     Settling,
 )
 
@@ -22,17 +22,17 @@ TEMPLATE, SETTINGS = Path("haproxy.cfg.j2"), Path("rosterd.toml")
 STEP_S = 0.01
 
 
-def fingerprint(content: bytes, changed_at: int = 0) -> Look:
+def fingerprint(content: bytes, changed_at: int = 0) -> FileState:
     """Return the fingerprint of a file with this content."""
-    return Look((1, changed_at), b"digest of " + content, len(content))
+    return FileState((1, changed_at), b"digest of " + content, len(content))
 
 
-def fingerprints(template: bytes, settings: bytes = b"s") -> Looks:
+def fingerprints(template: bytes, settings: bytes = b"s") -> FileStates:
     """Return the fingerprints of both files."""
     return {TEMPLATE: fingerprint(template), SETTINGS: fingerprint(settings)}
 
 
-GONE = {TEMPLATE: Look(), SETTINGS: fingerprint(b"s")}
+GONE = {TEMPLATE: FileState(), SETTINGS: fingerprint(b"s")}
 
 
 @pytest.fixture
@@ -192,7 +192,7 @@ def test_empty_file_is_read_after_a_quiet_time(settling: Settling, change: FileC
 def test_fifo_is_read_after_a_short_quiet_time(settling: Settling) -> None:
     """A FIFO has no writer to wait for."""
     settling.note(TEMPLATE, FileChange.CREATED, 0.0)
-    fifo = {TEMPLATE: Look((2, 0)), SETTINGS: fingerprint(b"s")}
+    fifo = {TEMPLATE: FileState((2, 0)), SETTINGS: fingerprint(b"s")}
     assert settling.look(fifo, 0.0) is False
     assert settling.look(fifo, ABSENT_QUIET_S) is True
 

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from rosterd.config.revision import is_of_blueprint
+from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import Rollout
 from rosterd.model import (
     Action,
@@ -246,7 +246,7 @@ def _text_difference(situation: PlannerInput, running: Running, backends: Backen
     if known.contents is not None:
         lines = (*frame_changes(known.contents, contents), *lines)
     detail = _in_figures(lines, known, f"{running.structure} to {desired.structure}")
-    if is_of_blueprint(desired.structure, running.structure):
+    if is_of_revision(desired.structure, running.structure):
         reason = Reason(ReasonKind.TEXT, f"text that depends on the servers: {detail}")
         return _Difference((reason, *(change.reason for change in changed)), lines, services)
     reason = Reason(ReasonKind.STRUCTURE, f"template or settings: {detail}")
