@@ -139,6 +139,12 @@ def _services(classes: Mapping[str, Schema]) -> str:
         "",
         *_table_of({key: field for key, field in service["properties"].items() if key != "check"}),
         "",
+        "### `[services.server_tls]`",
+        "",
+        classes["ServerTlsSettings"]["description"],
+        "",
+        *_table_of(classes["ServerTlsSettings"]["properties"]),
+        "",
         "### `[services.check]`",
         "",
         f"{classes['CheckSettings']['description']} The table stands below the service that it belongs to.",
@@ -162,7 +168,9 @@ def _class_of(shape: Schema) -> str:
 
 def _value(key: str, field: Schema) -> str:
     """Describe the valid values of a setting: their type, unit and bounds."""
-    given = next((option for option in field.get("anyOf", ()) if option["type"] != "null"), field)
+    given = next((option for option in field.get("anyOf", ()) if option.get("type") != "null"), field)
+    if "$ref" in given:
+        return "table"
     if "enum" in given:
         return ", ".join(f"`{_literal(word)}`" for word in given["enum"])
     if "pattern" in given:

@@ -148,6 +148,11 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
         "services.strip_path": (any(each.strip_path for each in services), ".strip_path"),
         "services.canary_of": (any(each.canary_of for each in services), ".canary_of"),
         "that the default service is not the first": (default_service(services) is not first, "default_service"),
+        "services.protocol": (any(each.protocol == "h2" for each in services), "service.protocol"),
+        **{
+            f"services.{key}": (any(getattr(each, key) for each in services), f"service.{key}")
+            for key in ("sticky", "server_tls", "static_servers", "server_timeout_s", "tunnel_timeout_s")
+        },
     }
     for key, (is_set, word) in needs.items():
         if is_set and word not in source:

@@ -27,6 +27,10 @@ class TlsView(SimpleNamespace):
     """
 
 
+class ServerTlsView(SimpleNamespace):
+    """The table `server_tls` of a service, with its keys as attributes."""
+
+
 class CheckView(SimpleNamespace):
     """The health check of a service, with its keys as attributes."""
 
@@ -47,6 +51,13 @@ class ServiceView:
     strip_path: bool
     canary_of: str | None
     canary_percent: float | None
+    weight: int
+    static_servers: tuple[str, ...]
+    sticky: str | None
+    protocol: str
+    server_tls: ServerTlsView | None
+    server_timeout_s: float | None
+    tunnel_timeout_s: float | None
     server_maxconn: int | None
     retry_on: str | None
     retries: int | None
@@ -133,6 +144,7 @@ NAMES_IN_TEMPLATE = {
     "TlsView": "tls",
     "ServiceView": "service",
     "CheckView": "check",
+    "ServerTlsView": "server_tls",
     "Server": "server",
 }
 """The names of these classes in templates, for error messages."""

@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
 from rosterd.config.template import Template
-from rosterd.config.template_types import CheckView, ProxyView, Route, ServiceView, TlsView, Variables
+from rosterd.config.template_types import CheckView, ProxyView, Route, ServerTlsView, ServiceView, TlsView, Variables
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
@@ -206,7 +206,8 @@ def _defaults_name(service: ServiceSettings) -> str:
     No service can have this name, since it has a colon.
     """
     check = service.check
-    request = check.method, check.path, bool(check.host), check.status, check.send, check.expect
+    over_tls = ("tls",) if service.server_tls else ()
+    request = check.method, check.path, bool(check.host), check.status, check.send, check.expect, *over_tls
     options = service.balance, service.retry_on, service.retries, check.timeout_s, *request
     return f"{service.mode}:{blake2b(repr(options).encode(), digest_size=4).hexdigest()}"
 
@@ -222,6 +223,13 @@ def _view(service: ServiceSettings) -> ServiceView:
         strip_path=service.strip_path,
         canary_of=service.canary_of,
         canary_percent=service.canary_percent,
+        weight=service.weight,
+        static_servers=service.static_servers,
+        sticky=service.sticky,
+        protocol=service.protocol,
+        server_tls=ServerTlsView(**dict(service.server_tls)) if service.server_tls else None,
+        server_timeout_s=service.server_timeout_s,
+        tunnel_timeout_s=service.tunnel_timeout_s,
         server_maxconn=service.server_maxconn,
         retry_on=service.retry_on,
         retries=service.retries,

@@ -345,7 +345,7 @@ def _node(record: MemberRecord) -> bytes:
 class _Matched(Protocol):
     @property
     def match(self) -> Mapping[str, str]:
-        """The tags that a member must have to serve; at least one."""
+        """The tags that a member must have to serve; with none, no member serves."""
 
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves in the service."""
@@ -367,8 +367,8 @@ class Matching(Generic[S]):
         self._by_tag: dict[tuple[str, str], list[tuple[int, S]]] = {}
         sharing = Counter(tag for service in self.services for tag in service.match.items())
         for number, service in enumerate(self.services):
-            rarest = min(service.match.items(), key=sharing.__getitem__)
-            self._by_tag.setdefault(rarest, []).append((number, service))
+            if rarest := min(service.match.items(), key=sharing.__getitem__, default=None):
+                self._by_tag.setdefault(rarest, []).append((number, service))
 
     def services_of(self, tags: Mapping[str, str]) -> tuple[S, ...]:
         """Return the services in which a member with these tags serves, in their order."""

@@ -19,6 +19,7 @@ from rosterd.settings.sections import (
     SerfSettings,
     TlsSettings,
 )
+from rosterd.settings.servers import GRPC_CHECK_PATH
 from rosterd.settings.services import LIVENESS_STATUS, PATH_STATUS, SHARE_SETTINGS, CheckSettings, ServiceSettings
 from rosterd.settings.values import FewServices, Section, bind_endpoints
 
@@ -121,9 +122,11 @@ def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckS
     names = sorted(service.hosts, key=lambda name: "*" in name)
     # A configured path that passes without a Host header might not pass with one that is made up.
     host = check.host or (names[0].lower().replace("*", "www") if names else None if check.path else "localhost")
+    is_grpc = service.protocol == "h2" and not check.path and "method" not in check.model_fields_set
     values = {
-        "path": check.path or "/",
-        "host": host,
+        "method": "POST" if is_grpc else check.method,
+        "path": GRPC_CHECK_PATH if is_grpc else check.path or "/",
+        "host": host or ("localhost" if service.protocol == "h2" else None),
         "status": check.status or (PATH_STATUS if check.path else LIVENESS_STATUS),
         "timeout_s": check.timeout_s or (TCP_TIMEOUT_S if service.mode == "tcp" else server_timeout_s),
     }

@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
+from rosterd.settings.servers import ServerProtocol, ServerTimeout, ServerTls, StaticServers, Sticky, TunnelTimeout
 from rosterd.settings.values import HostName, Port, PositiveSeconds, Seconds, Section, TagName, TagPattern, Word
 
 ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
@@ -268,6 +269,7 @@ class ServiceSettings(Section):
         description="Addresses that accept the clients of a TCP service, [address]:port, separated by commas; "
         "required with mode tcp",
     )
+    static_servers: StaticServers = ()
     match: Mapping[str, str] = Field({"role": "backend"}, description="Tags that a member must have to serve")
     prefer: Preference = None
     spill_below: SpillBelow = DEFAULT_SPILL_BELOW
@@ -301,6 +303,11 @@ class ServiceSettings(Section):
     balance: Annotated[Literal["roundrobin", "leastconn", "first", "random"], HeedsWeights] = Field(
         "roundrobin", description="Load-balancing algorithm; only those that accept servers at run time"
     )
+    sticky: Sticky = None
+    protocol: ServerProtocol = "h1"
+    server_tls: ServerTls = None
+    server_timeout_s: ServerTimeout = None
+    tunnel_timeout_s: TunnelTimeout = None
     server_maxconn: int | None = Field(
         None, ge=1, description="Maximum number of concurrent connections to one server; the rest queue"
     )
@@ -396,7 +403,7 @@ class ServiceSettings(Section):
 
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves here."""
-        return all(tags.get(tag) == value for tag, value in self.match.items())
+        return bool(self.match) and all(tags.get(tag) == value for tag, value in self.match.items())
 
     @model_validator(mode="before")
     @classmethod
@@ -404,10 +411,16 @@ class ServiceSettings(Section):
         """A canary's last server need not be kept: its requests return to the main service."""
         return {"min_servers": 0, **given} if isinstance(given, dict) and given.get("canary_of") else given
 
+    @model_validator(mode="before")
+    @classmethod
+    def _match_nothing_beside_static_servers(cls, keys: object) -> object:
+        """The default of `match` would send the service's requests to the members of another one."""
+        return {"match": {}, **keys} if isinstance(keys, Mapping) and keys.get("static_servers") else keys
+
     @field_validator("match")
     @classmethod
-    def _ask_for_a_tag(cls, match: Mapping[str, str]) -> Mapping[str, str]:
-        if not match:
+    def _ask_for_a_tag(cls, match: Mapping[str, str], info: ValidationInfo) -> Mapping[str, str]:
+        if not match and info.data.get("static_servers") == ():
             raise ValueError("at least one tag, or every member would serve, this balancer included")
         return match
 
