@@ -1,4 +1,4 @@
-"""A blueprint: settings and template combined, with what their texts say without members. Pure."""
+"""A revision: settings and template combined, with what their output says without members. Pure."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def is_of_revision(structure: str, other: str) -> bool:
 class ConfigRevision:
     """Settings and template: the part of the configuration that does not depend on members.
 
-    `structure` is a digest of the texts that they make without servers and with sample servers. `template_servers` are
+    `structure` is a digest of what they render without servers and with sample servers. `template_servers` are
     the servers in the services' sections that belong to no member. `tracked_services` has the service that a service
     tracks, by the tracking one: its servers take their health from the same members' servers there (`track`).
     """
@@ -66,14 +66,14 @@ class ConfigRevision:
     own_weights: frozenset[str] = field(compare=False)
     """The services in which each balancer has weights of its own."""
     is_adjusted: bool = field(compare=False)
-    """True if the shares of a service's servers follow their health."""
+    """True if the effective weights of some service follow its servers' health."""
     may_name_balancers: bool = field(compare=False)
     balancers: Balancers = field(default=UNKNOWN, compare=False)
     """The balancers that the template's variables have: like servers, they come and go with members."""
 
     @classmethod
     def of(cls, settings: Settings, template: Template, texts: Iterable[str]) -> ConfigRevision:
-        """Combine settings and template; `texts` are the texts that the template makes of `trial_of(settings)`.
+        """Combine settings and template; `texts` are the template's output for `trial_of(settings)`.
 
         Raises `TemplateError` if the text has no line with its structure.
         """
@@ -99,7 +99,7 @@ class ConfigRevision:
         )
 
     def beside(self, table: Table, own: Address | None) -> ConfigRevision:
-        """Return the same blueprint with the balancers of a member table; `own` is this one's address."""
+        """Return the same revision with the balancers of a member table; `own` is this one's address."""
         balancers = balancers_of(table, own) if self.may_name_balancers else UNKNOWN
         if balancers == self.balancers:
             return self
@@ -112,25 +112,24 @@ class ConfigRevision:
             raise TemplateError("\n".join(self.broken_rules))
 
     def variables(self, backends: Iterable[Backend]) -> Variables:
-        """Return the template's variables with these servers."""
         return with_servers(self.without_servers, backends)
 
-    def desired(self, backends: tuple[Backend, ...], text: str) -> Desired:
-        """Return the desired state with these servers; `text` is the text that the template makes of `variables`.
+    def desired(self, backends: tuple[Backend, ...], config: str) -> Desired:
+        """Return the desired state; `config` is the template's output for these servers.
 
-        The structure in the text has two digests: the digest of the blueprint, and that of the text's own frame. A
-        template may write lines that depend on the servers, and the texts with sample servers do not show these lines.
+        The structure gets a second digest, of the actual frame: a template may write lines that depend on the
+        servers, which the sample servers do not reveal.
         """
-        text = self.with_comments(finished(text, self.without_servers.proxy), backends)
-        contents = read_contents(text, _names(backends))
+        config = self.with_comments(finished(config, self.without_servers.proxy), backends)
+        contents = read_contents(config, _names(backends))
         structure = f"{self.structure}{JOINT}{frame_digest(contents)}"
-        # The text is rendered once: the blueprint's digest in it is replaced by the complete structure.
-        text = text.replace(self.structure, structure)
-        return Desired(structure, backends, text, replace(contents, structure=structure))
+        # The config is rendered once: the revision's digest in it is replaced by the complete structure.
+        config = config.replace(self.structure, structure)
+        return Desired(structure, backends, config, replace(contents, structure=structure))
 
-    def with_comments(self, text: str, backends: Iterable[Backend]) -> str:
+    def with_comments(self, config: str, backends: Iterable[Backend]) -> str:
         """Return the configuration with the services' host names and the factors of their check intervals."""
-        return with_factors(with_hosts(text, str(self.without_servers.proxy.hosts_file), self.services), backends)
+        return with_factors(with_hosts(config, str(self.without_servers.proxy.hosts_file), self.services), backends)
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:
         """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""
@@ -138,15 +137,15 @@ class ConfigRevision:
 
 
 def trial_of(settings: Settings) -> tuple[Variables, ...]:
-    """Return the variables of the texts by which a template is checked with these settings."""
+    """Return the variables with which a template is tried against these settings."""
     return trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
 
 
-def template_servers_in(*blueprints: ConfigRevision) -> dict[str, dict[str, int | None]]:
-    """Return the servers that are the template's own in at least one of these blueprints."""
+def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int | None]]:
+    """Return the servers that are the template's own in at least one of these revisions."""
     found: dict[str, dict[str, int | None]] = {}
-    for blueprint in blueprints:
-        for service, servers in blueprint.template_servers.items():
+    for revision in revisions:
+        for service, servers in revision.template_servers.items():
             found.setdefault(service, {}).update(servers)
     return found
 
