@@ -1,177 +1,139 @@
-"""Responses that are computed once and shared by clients."""
+"""Limits what clients of the admin interface can cost: one cache with two expiry rules, and a throttle.
+
+With thousands of servers, a response takes the event loop tens of milliseconds, and a query takes HAProxy a tenth of a
+second. `clock` is monotonic seconds throughout.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
-# Answers that are made once and shared by all visitors that request them.
-#
-# Page, status, members and metrics take milliseconds to make, and tens of milliseconds with thousands of servers. That
-# is
-# time in which the event loop does nothing else. Rules:
-#
-# - A request makes a new answer if the state has changed since the last answer, or if the last answer is a second old.
-# - After each answer there is a pause in proportion to the time that the answer took: one kind of answer takes at most
-#   `MAX_SHARE` of the loop's time, and is made at most ten times a second. A request within the pause waits.
-# - An answer therefore never shows a state that was out of date at the time of the request. Ages and durations may be a
-#   second old.
-# - Cancelling one request does not cancel the shared answer.
-
-A = TypeVar("A")
+D = TypeVar("D")
 T = TypeVar("T")
 
-KEPT_S = 1.0
-"""How long an answer is reused while the state does not change."""
+KEPT_S: Final = 1.0
+MAX_KEPT_S: Final = 3.0
+MIN_PAUSE_S: Final = 0.1
+MAX_PAUSE_S: Final = 1.0
 
-MIN_PAUSE_S = 0.1
-MAX_PAUSE_S = 1.0
-MAX_SHARE = 0.1
-"""The maximum share of the loop's time that one kind of answer takes."""
+MAX_LOOP_SHARE: Final = 0.1
+"""The share of the event loop's time that one kind of response may take. `MAX_PAUSE_S` takes precedence."""
+
+MAX_HAPROXY_SHARE: Final = 0.05
+"""The share of the time during which one kind of query may be in progress. `MAX_KEPT_S` takes precedence."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Made(Generic[T]):
-    """An answer with the state's version and the time before it was made, and the earliest time of the next one."""
-
-    answer: T
-    version: object
-    at: float
-    again_at: float
-
-
-class CachedAnswer(Generic[A, T]):
-    """One kind of answer: `ask` gathers the data, and `make` makes the answer from it, in slices if that takes long.
-
-    `version` changes with the state; `clock` is monotonic seconds.
-    """
-
-    def __init__(
-        self,
-        ask: Callable[[], Awaitable[A]],
-        make: Callable[[A], Awaitable[T]],
-        version: Callable[[], object],
-        clock: Callable[[], float],
-    ) -> None:
-        """Start without an answer."""
-        self._ask = ask
-        self._make = make
-        self._version = version
-        self._clock = clock
-        self._last: _Made[T] | None = None
-        self._making: asyncio.Task[_Made[T]] | None = None
-
-    async def latest(self) -> T:
-        """Return the answer for the current state, or for the state at the end of the pause."""
-        asked_at = self._clock()
-        last = self._last
-        if last is not None and last.version == self._version() and asked_at < last.at + KEPT_S:
-            return last.answer
-        while True:
-            if self._making is None:
-                self._making = asyncio.create_task(self._made(), name="shared answer")
-            made = await asyncio.shield(self._making)
-            # An answer that was in progress when the request arrived may show an older state.
-            if made.at >= asked_at or made.version == self._version():
-                return made.answer
-
-    async def close(self) -> None:
-        """Cancel the answer in progress."""
-        if self._making is not None:
-            self._making.cancel()
-            await asyncio.gather(self._making, return_exceptions=True)
-
-    async def _made(self) -> _Made[T]:
-        try:
-            if self._last is not None and (pause_s := self._last.again_at - self._clock()) > 0:
-                await asyncio.sleep(pause_s)
-            version, at = self._version(), self._clock()
-            gathered = await self._ask()
-            began_at = self._clock()
-            answer = await self._make(gathered)
-            now = self._clock()
-            pause_s = min(MAX_PAUSE_S, max(MIN_PAUSE_S, (now - began_at) / MAX_SHARE))
-            self._last = _Made(answer, version, at, now + pause_s)
-            return self._last
-        finally:
-            self._making = None
-
-
-# Requests to HAProxy that are sent only on demand and shared by all callers.
-#
-# A request is sent at most once a second, however many callers wait: they share the request and its answer. Cancelling
-# one waiter does not cancel the shared request. An answer that took long is kept for longer: with ten thousand servers,
-# HAProxy and the daemon need a tenth of a second for it.
-
-MAX_KEPT_S = 3.0
-MAX_HAPROXY_SHARE = 0.05
-"""Maximum share of the time in which such a request is in progress. `MAX_KEPT_S` takes precedence."""
+class _Entry(Generic[T]):
+    value: T
+    expires_at: float
+    next_load_at: float = float("-inf")
 
 
 class SingleFlight(Generic[T]):
-    """One kind of request; `clock` is monotonic seconds."""
+    """A cached value whose callers share one load. It is reused until it expires or `version` changes.
 
-    def __init__(self, ask: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> None:
-        """Start without an answer; `ask` sends the request and has a deadline of its own."""
-        self._ask = ask
+    Cancelling a caller does not cancel the load. `cached_response` and `cached_query` create one.
+    """
+
+    def __init__(
+        self, load: Callable[[], Awaitable[_Entry[T]]], version: Callable[[], object], clock: Callable[[], float]
+    ) -> None:
+        self._load = load
+        self._version = version
         self._clock = clock
-        self._last: tuple[float, T] | None = None  # with the time until which it is reused
-        self._asking: asyncio.Task[T] | None = None
+        self._entry: _Entry[T] | None = None
+        self._entry_version: object = None
+        self._loading: asyncio.Task[tuple[T, object, float]] | None = None
 
     async def latest(self) -> T:
-        """Return an answer that is at most `MAX_KEPT_S` old."""
-        if self._asking is None:
-            if self._last is not None and self._clock() < self._last[0]:
-                return self._last[1]
-            self._asking = asyncio.create_task(self._answer())
-        return await asyncio.shield(self._asking)
+        requested_at = self._clock()
+        if self._entry is not None and self._entry_version == self._version() and requested_at < self._entry.expires_at:
+            return self._entry.value
+        while True:
+            if self._loading is None:
+                self._loading = asyncio.create_task(self._refresh(), name="cache refresh")
+            value, version, began_at = await asyncio.shield(self._loading)
+            # A load that was already in progress may have read an older state.
+            if began_at >= requested_at or version == self._version():
+                return value
 
     async def close(self) -> None:
-        """Cancel the request in progress."""
-        if self._asking is not None:
-            self._asking.cancel()
-            await asyncio.gather(self._asking, return_exceptions=True)
+        if self._loading is not None:
+            self._loading.cancel()
+            await asyncio.gather(self._loading, return_exceptions=True)
 
-    async def _answer(self) -> T:
+    async def _refresh(self) -> tuple[T, object, float]:
         try:
-            began_at = self._clock()
-            answer = await self._ask()
-            now = self._clock()
-            self._last = now + min(MAX_KEPT_S, max(KEPT_S, (now - began_at) / MAX_HAPROXY_SHARE)), answer
+            if self._entry is not None and (pause_s := self._entry.next_load_at - self._clock()) > 0:
+                await asyncio.sleep(pause_s)
+            version, began_at = self._version(), self._clock()
+            self._entry, self._entry_version = await self._load(), version
+            return self._entry.value, version, began_at
         finally:
-            self._asking = None
-        return answer
+            self._loading = None
 
 
-# Answers that are made for one visitor, such as the results of a search, and that no other visitor can use.
-#
-# With thousands of members such an answer takes tens of milliseconds. It is made in a thread or in slices, one at a
-# time,
-# and after each there is a pause of the same length: the event loop has at least half of the processor time.
+def cached_response(
+    fetch: Callable[[], Awaitable[D]],
+    build: Callable[[D], Awaitable[T]],
+    version: Callable[[], object],
+    clock: Callable[[], float],
+) -> SingleFlight[T]:
+    """Cache a response to the daemon's state, which `version` identifies.
+
+    It never shows a state that was outdated at the time of the request; only ages may be `KEPT_S` old. Each build is
+    followed by a pause in proportion to its duration, which requests wait for. The wait for `fetch` does not count.
+    """
+
+    async def load() -> _Entry[T]:
+        expires_at = clock() + KEPT_S
+        data = await fetch()
+        began_at = clock()
+        response = await build(data)
+        now = clock()
+        return _Entry(response, expires_at, now + min(MAX_PAUSE_S, max(MIN_PAUSE_S, (now - began_at) / MAX_LOOP_SHARE)))
+
+    return SingleFlight(load, version, clock)
 
 
-class UncachedAnswers:
-    """Makes the answers one after the other; `clock` is monotonic seconds."""
+def cached_query(query: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> SingleFlight[T]:
+    """Cache a query to HAProxy or Serf for `KEPT_S`, and for longer if it was slow. `query` has its own deadline."""
+
+    async def load() -> _Entry[T]:
+        began_at = clock()
+        result = await query()
+        now = clock()
+        return _Entry(result, now + min(MAX_KEPT_S, max(KEPT_S, (now - began_at) / MAX_HAPROXY_SHARE)))
+
+    return SingleFlight(load, lambda: None, clock)
+
+
+class Throttle:
+    """Builds responses that cannot be shared, such as search results, one at a time.
+
+    Each is followed by a pause of the same length, so the control loop keeps at least half of the CPU time.
+    """
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """Start without a pause."""
         self._clock = clock
-        self._making = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._next_at = 0.0
 
-    async def make(self, answer: Callable[[], T]) -> T:
-        """Return what `answer` returns; it may not change anything, since the event loop runs on."""
-        return await self.make_in_slices(lambda: asyncio.to_thread(answer))
+    async def run_in_thread(self, build: Callable[[], T]) -> T:
+        """The event loop continues meanwhile, so `build` must not change shared state."""
+        return await self.run(lambda: asyncio.to_thread(build))
 
-    async def make_in_slices(self, answer: Callable[[], Awaitable[T]]) -> T:
-        """Return what `answer` returns; `answer` itself has to give the event loop time for other work."""
-        async with self._making:
+    async def run(self, build: Callable[[], Awaitable[T]]) -> T:
+        """`build` must yield to the event loop regularly."""
+        async with self._lock:
             await asyncio.sleep(max(0.0, self._next_at - self._clock()))
             began_at = self._clock()
             try:
-                return await answer()
+                return await build()
             finally:
                 now = self._clock()
                 self._next_at = now + min(now - began_at, MAX_PAUSE_S)

@@ -26,40 +26,64 @@ Rules:
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from importlib.resources import files
+from typing import TypeVar
 
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
+from rosterd import compat
 from rosterd.admin import page
-from rosterd.admin.answer_cache import AnswerCache
-from rosterd.admin.balancer_view import balancer_route
-from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.cache import SingleFlight, Throttle, cached_response
 from rosterd.admin.charts import charts
 from rosterd.admin.event_stream import EventSource
-from rosterd.admin.explain_routes import explain_routes
 from rosterd.admin.http.connection import HEADERS, RateLimiter, visitor_of
 from rosterd.admin.http.listener import ConnectionLimits, ListenerCertificate, serving_at
-from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, authority_of, is_allowed, refusal
-from rosterd.admin.metrics import format_for
-from rosterd.admin.sources import DataSources
-from rosterd.admin.tables import table_route
+from rosterd.admin.http.responses import (
+    JSON_HEADERS,
+    REVALIDATE,
+    Sender,
+    Tagged,
+    authority_of,
+    is_allowed,
+    refusal,
+    tagged,
+)
+from rosterd.admin.metrics import FORMATS, Collected, Format, MetricsCollector, OldWorkers, format_for
+from rosterd.admin.sources import BalancerView, DataSources, Overviews
+from rosterd.admin.tables import MemberTable, OfHAProxy, StatusTable, TableRoute, table_route
+from rosterd.admin.traffic import traffic_answer
+from rosterd.api import wording
+from rosterd.api.explain import explanation
+from rosterd.api.members import STATES as MEMBER_STATES
+from rosterd.api.overview import ALL, EVERYTHING, UNHEALTHY
+from rosterd.api.schema import Explanation, Status, TrafficHistory
+from rosterd.api.status import STATES as SERVER_STATES
 from rosterd.api.status import ready_answer
-from rosterd.api.wording import EVERYTHING
-from rosterd.escaping import escaped
+from rosterd.errors import SerfError, SettingsError
+from rosterd.escaping import MAX_NAME_BYTES, escaped
 from rosterd.paths import UNIX_PREFIX
 from rosterd.settings import split_host_port
+from rosterd.system.event_loop import in_slices
+
+D = TypeVar("D")
+T = TypeVar("T")
 
 LIMITS = ConnectionLimits()
 
 OPENAPI = files("rosterd.admin") / "openapi.json"
 
 MAX_SHOWN_NAME = 100
-"""Maximum number of characters of a service's or node's name in a request that the answer repeats."""
+"""Maximum length of an unknown service's name in the error that repeats it."""
+
+MAX_NAME = 6 * MAX_NAME_BYTES
+"""Maximum length of a node's name in a request. One byte may be written as an escape of six characters."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +99,82 @@ ANYWHERE = Access()
 """The default: addresses and `localhost`; a unix socket has the daemon's own group; no TLS."""
 
 
+class SharedResponses:
+    """The expensive responses, each cached for all clients."""
+
+    def __init__(self, sources: DataSources) -> None:
+        self._sources = sources
+        self._overviews = Overviews(sources)
+        self.balancers = BalancerView(sources)
+        self._closing = AsyncExitStack()
+        self._closing.push_async_callback(self.balancers.close)
+        self._servers = servers = StatusTable(sources, self._overviews)
+        member_table = MemberTable(self._overviews)
+        self.status = self._cached(self._of_haproxy, self._status)
+        self.page = self._cached(self._of_haproxy, self._page)
+        self.traffic = self._cached(_nothing, self._traffic)
+        self.metrics = {
+            form: self._cached(sources.old_workers, partial(self._metrics, form)) for form in FORMATS.values()
+        }
+        self.tables = (
+            TableRoute(
+                path="/v1/status",
+                states=(*SERVER_STATES, UNHEALTHY),
+                tag=self._cached(_nothing, lambda _: servers.tag(EVERYTHING)).latest,
+                whole=self._cached(self._of_haproxy, servers.whole).latest,
+                page_tag=servers.tag,
+                page=servers.page,
+            ),
+            TableRoute(
+                path="/v1/members",
+                states=MEMBER_STATES,
+                tag=self._cached(_nothing, lambda _: member_table.tag(EVERYTHING)).latest,
+                whole=self._cached(_nothing, lambda _: member_table.page(EVERYTHING)).latest,
+                page_tag=member_table.tag,
+                page=member_table.page,
+            ),
+        )
+
+    async def close(self, _: web.Application) -> None:
+        await self._closing.aclose()
+
+    def _cached(self, fetch: Callable[[], Awaitable[D]], build: Callable[[D], Awaitable[T]]) -> SingleFlight[T]:
+        cache = cached_response(fetch, build, self._sources.version, time.monotonic)
+        self._closing.push_async_callback(cache.close)
+        return cache
+
+    async def _of_haproxy(self) -> OfHAProxy:
+        return await asyncio.gather(self._sources.traffic(), self._sources.old_workers())
+
+    async def _status(self, of_haproxy: OfHAProxy) -> Status:
+        """Return the status with all servers."""
+        found = await self._servers.frame(of_haproxy)
+        names = {each.service: found.overview.servers_in(each.service, ALL) for each in found.overview.backends}
+        return await self._servers.value(found, names)
+
+    async def _page(self, of_haproxy: OfHAProxy) -> bytes:
+        """Return the HTML page, which lists the first servers. A thread renders it: Jinja cannot work in slices."""
+        found = await self._servers.frame(of_haproxy)
+        listed = [each["name"] for each in page.first_services(found.fields["services"])]
+        first = {service: found.first(service, page.MAX_SERVERS) for service in listed[: page.MAX_SERVICES]}
+        shown = await self._servers.value(found, first)
+        events = self._sources.history.newest(page.READ_EVENTS)
+        charted = charts(self._sources.traffic_history, time.monotonic())
+        beside = page.Beside(charted, balancers=self.balancers.last())
+        return await asyncio.to_thread(page.render_now, shown, events, beside)
+
+    async def _traffic(self, _: None) -> Tagged:
+        return tagged(traffic_answer(self._sources.traffic_history, time.monotonic()), TrafficHistory)
+
+    async def _metrics(self, form: Format, old_workers: OldWorkers) -> bytes:
+        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), old_workers)
+        return form.encode(Collected(await in_slices(compat.with_old_metrics(collector.collect()))))
+
+
+async def _nothing() -> None:
+    """The fetch of a response that needs nothing from HAProxy."""
+
+
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
     for name, value in HEADERS.items():
         response.headers.setdefault(name, value)
@@ -84,25 +184,21 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
 
 
 def application(
-    insight: DataSources, pace: RateLimiter, hosts: Collection[str] | None, max_streams: int
+    sources: DataSources, pace: RateLimiter, hosts: Collection[str] | None, max_streams: int
 ) -> web.Application:
     """Return the application with all routes; `hosts` are the accepted host names, None accepts any."""
-    source = EventSource(insight.history, Sender(pace), max_streams)
-    answers, uncached = AnswerCache(insight), UncachedAnswers(time.monotonic)
-
-    async def close(_: web.Application) -> None:
-        await answers.close()
-
+    source = EventSource(sources.history, Sender(pace), max_streams)
+    shared, throttle = SharedResponses(sources), Throttle(time.monotonic)
     app = web.Application(middlewares=[_admission(pace, hosts)])
     app.on_response_prepare.append(_add_headers)
     app.on_shutdown.append(source.close)
-    app.on_cleanup.append(close)
+    app.on_cleanup.append(shared.close)
     app.add_routes(
         [
-            *_small_routes(insight),
-            *explain_routes(insight, uncached),
-            *_shared_routes(insight, answers, uncached, Sender(pace)),
-            _page_route(insight, answers, uncached, Sender(pace)),
+            *_small_routes(sources),
+            *_explain_routes(sources, throttle),
+            *_shared_routes(sources, shared, throttle, Sender(pace)),
+            _page_route(sources, shared, throttle, Sender(pace)),
             web.get("/v1/events", source.get, allow_head=False),  # the length of a stream is unknown
             *page.files_routes(),
         ]
@@ -143,7 +239,7 @@ def _check_host(request: web.Request, hosts: Collection[str]) -> None:
             raise web.HTTPMisdirectedRequest(text=refusal(host))
 
 
-def _small_routes(insight: DataSources) -> list[web.RouteDef]:
+def _small_routes(sources: DataSources) -> list[web.RouteDef]:
     """Return the routes whose answers are cheap and made for each request."""
     description = OPENAPI.read_bytes()
 
@@ -151,7 +247,7 @@ def _small_routes(insight: DataSources) -> list[web.RouteDef]:
         return web.json_response({"alive": True})
 
     async def readyz(request: web.Request) -> web.Response:
-        report = insight.report()
+        report = sources.report()
         service = request.query.get("service")
         known = [each.name for each in report.services]
         if service is not None and service not in known:
@@ -170,42 +266,73 @@ def _small_routes(insight: DataSources) -> list[web.RouteDef]:
     ]
 
 
+def _explain_routes(sources: DataSources, throttle: Throttle) -> list[web.RouteDef]:
+    async def explained(request: web.Request, what_if: str) -> Explanation:
+        if not (node := request.query.get("node")):
+            raise web.HTTPBadRequest(text=f"name the node: {request.path}?node=NAME\n")
+        name = escaped(node[:MAX_NAME])
+        report = sources.report()
+        return await throttle.run_in_thread(lambda: explanation(report, name, what_if))
+
+    async def as_json(request: web.Request) -> web.Response:
+        try:
+            return web.json_response(await explained(request, request.query.get("if", "")))
+        except SettingsError as error:
+            raise web.HTTPBadRequest(text=f"{escaped(str(error))}\n") from error
+
+    async def as_page(request: web.Request) -> web.Response:
+        try:
+            answer, mistake = await explained(request, request.query.get("if", "")), ""
+        except SettingsError as error:
+            answer, mistake = await explained(request, ""), escaped(str(error))
+        body = await asyncio.to_thread(page.render_explanation, answer, mistake)
+        return web.Response(body=body, headers=page.PAGE_HEADERS)
+
+    return [web.get("/v1/explain", as_json), web.get("/explain", as_page)]
+
+
 def _shared_routes(
-    insight: DataSources, answers: AnswerCache, own: UncachedAnswers, sender: Sender
+    sources: DataSources, shared: SharedResponses, throttle: Throttle, sender: Sender
 ) -> list[web.RouteDef]:
     """Return the routes whose answers are shared by all visitors, apart from pages of the two tables."""
 
     def services() -> list[str]:
-        return [service.name for service in insight.report().services]
+        return [service.name for service in sources.report().services]
 
     async def traffic(request: web.Request) -> web.StreamResponse:
-        answer = await answers.traffic.latest()
+        answer = await shared.traffic.latest()
         headers = JSON_HEADERS | REVALIDATE
         return answer.unchanged(request) or await sender.answer(request, answer.body, headers, answer.tag)
 
     async def metrics(request: web.Request) -> web.StreamResponse:
         form = format_for(request.headers.get("Accept", ""))
-        return await sender.answer(request, await answers.metrics[form].latest(), {"Content-Type": form.content_type})
+        return await sender.answer(request, await shared.metrics[form].latest(), {"Content-Type": form.content_type})
+
+    async def balancers(_: web.Request) -> web.Response:
+        try:
+            return web.json_response(await shared.balancers.latest())
+        except SerfError as error:
+            raise web.HTTPServiceUnavailable(text=f"the balancers cannot be queried: {error}\n") from error
 
     return [
         web.get("/metrics", metrics),
         web.get("/v1/traffic", traffic),
-        balancer_route(answers.balancers),
-        *(table_route(table, services, own, sender) for table in answers.tables),
+        web.get("/v1/balancers", balancers),
+        *(table_route(table, services, throttle, sender) for table in shared.tables),
     ]
 
 
-def _page_route(insight: DataSources, answers: AnswerCache, own: UncachedAnswers, sender: Sender) -> web.RouteDef:
+def _page_route(sources: DataSources, shared: SharedResponses, throttle: Throttle, sender: Sender) -> web.RouteDef:
     """Return the route of the page: shared by all visitors, apart from searches."""
 
     async def status_page(request: web.Request) -> web.StreamResponse:
         search = page.search_in(request.query)
-        if search == EVERYTHING:
-            return await sender.answer(request, await answers.page.latest(), page.PAGE_HEADERS)
-        status, events = await answers.status.latest(), insight.history.newest(page.READ_EVENTS)
-        charted = charts(insight.traffic_history, time.monotonic())
-        beside = page.Beside(charted, balancers=answers.balancers.last())
-        body = await own.make(lambda: page.render_now(status, events, beside, search))
+        if search == wording.EVERYTHING:
+            return await sender.answer(request, await shared.page.latest(), page.PAGE_HEADERS)
+        status, events = await shared.status.latest(), sources.history.newest(page.READ_EVENTS)
+        charted = charts(sources.traffic_history, time.monotonic())
+        beside = page.Beside(charted, balancers=shared.balancers.last())
+        body = await throttle.run_in_thread(lambda: page.render_now(status, events, beside, search))
         return await sender.answer(request, body, page.PAGE_HEADERS)
 
     return web.get("/", status_page)
@@ -220,10 +347,10 @@ def _names(listen: str, hosts: Collection[str]) -> frozenset[str] | None:
 
 @asynccontextmanager
 async def serving(
-    listen: str, insight: DataSources, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
+    listen: str, sources: DataSources, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
 ) -> AsyncIterator[None]:
     """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails."""
     pace = RateLimiter(time.monotonic)
-    app = application(insight, pace, _names(listen, access.hosts), limits.max_streams)
+    app = application(sources, pace, _names(listen, access.hosts), limits.max_streams)
     async with serving_at(listen, app, limits, access.socket_group, access.certificate):
         yield

@@ -11,10 +11,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
-from rosterd.admin.cache import MAX_HAPROXY_SHARE, MAX_KEPT_S, SingleFlight
+import structlog
+
+from rosterd.admin.cache import MAX_HAPROXY_SHARE, MAX_KEPT_S, cached_query
 from rosterd.admin.traffic import TrafficHistory
+from rosterd.api.balancers import alive_balancers, balancers_answer, lasting
 from rosterd.api.overview import Follower, Overview
-from rosterd.errors import ProxyError
+from rosterd.api.schema import Balancers
+from rosterd.errors import ProxyError, SerfError
 from rosterd.model.member import BalancerState
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, OldWorker, by_master, connections_in, sessions_in
@@ -25,6 +29,8 @@ from rosterd.settings import ProxySettings
 from rosterd.system.event_loop import in_slices
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
+
+log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,16 +57,16 @@ class DataSources:
 class Overviews:
     """Makes each overview from the last one, and the first one in slices."""
 
-    def __init__(self, insight: DataSources) -> None:
+    def __init__(self, sources: DataSources) -> None:
         """Start without an overview."""
         self.id = secrets.token_hex(4)
         """Distinguishes the versions of these overviews from those of an earlier process."""
-        self._insight = insight
+        self._sources = sources
         self._follower = Follower()
 
     async def latest(self) -> Overview:
         """Return the overview of the newest report, whose digests are computed as well."""
-        report = self._insight.report()
+        report = self._sources.report()
         for generation in report.desired, report.on_disk, report.runs:
             if generation is not None:
                 await in_slices(generation.add_up())
@@ -115,7 +121,7 @@ class TrafficReader:
         """Start without figures."""
         self._socket = socket
         self._clock = clock
-        self._all = SingleFlight(partial(read_traffic, socket, clock), clock)
+        self._all = cached_query(partial(read_traffic, socket, clock), clock)
         self._some_again_at = float("-inf")
         self.latest = self._all.latest
         """Returns the figures of all servers, which callers share."""
@@ -148,6 +154,54 @@ async def read_traffic(
         return Reading(clock(), None, str(error))
 
 
+class BalancerView:
+    """What all balancers serve. Queried only on demand; gossip takes some tenths of a second to respond."""
+
+    def __init__(self, sources: DataSources) -> None:
+        self._sources = sources
+        self._query = cached_query(self._ask, time.monotonic)
+        self._last: Balancers | None = None
+        self._refreshing: asyncio.Task[None] | None = None
+        self._have_diverged = False
+
+    async def latest(self) -> Balancers:
+        """Return a result that is at most some seconds old. Raises SerfError."""
+        return await self._query.latest()
+
+    def last(self) -> Balancers | None:
+        """Return the previous result without waiting, and refresh it for the next call. None for a lone balancer."""
+        if len(alive_balancers(self._sources.report())) < 2:
+            return None
+        if self._refreshing is None or self._refreshing.done():
+            self._refreshing = asyncio.create_task(self._refresh())
+        return self._last
+
+    async def close(self) -> None:
+        if self._refreshing is not None:
+            self._refreshing.cancel()
+            await asyncio.gather(self._refreshing, return_exceptions=True)
+        await self._query.close()
+
+    async def _refresh(self) -> None:
+        with contextlib.suppress(SerfError):  # the page already says that the agent is unreachable
+            await self._query.latest()
+
+    async def _ask(self) -> Balancers:
+        states = await self._sources.balancers()
+        self._last = balancers_answer(self._sources.report(), states)
+        self._log(self._last)
+        return self._last
+
+    def _log(self, answer: Balancers) -> None:
+        """Log when balancers have differed for longer than gossip takes, and when they agree again."""
+        if answer["agree"] and self._have_diverged:
+            self._have_diverged = False
+            log.info("balancers.agreed", balancers=len(answer["balancers"]))
+        elif not self._have_diverged and (differences := lasting(answer)):
+            self._have_diverged = True
+            log.warning("balancers.diverged", differences=differences)
+
+
 class Readers(NamedTuple):
     """Read the traffic of all servers, that of the servers with some ids, and the old workers."""
 
@@ -162,7 +216,7 @@ def on_demand(
     """Return the readers; `old_since` returns when each old worker became one."""
     clock = time.monotonic
     traffic = TrafficReader(HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S), clock)
-    old_workers = SingleFlight(partial(read_old_workers, impatient_master(proxy), old_since, clock), clock)
+    old_workers = cached_query(partial(read_old_workers, impatient_master(proxy), old_since, clock), clock)
     for reader in (traffic, old_workers):
         stack.push_async_callback(reader.close)
     return Readers(traffic.latest, traffic.latest_of, old_workers.latest)

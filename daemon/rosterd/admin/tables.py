@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 from aiohttp import ETag, web
 
 from rosterd import compat
-from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.cache import Throttle
 from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, Tagged, tag_of, unchanged
 from rosterd.admin.metrics import OldWorkers
 from rosterd.admin.sources import DataSources, Overviews
@@ -56,9 +56,9 @@ class StatusFrame:
 class StatusTable:
     """Makes the answers of `/v1/status`."""
 
-    def __init__(self, insight: DataSources, overviews: Overviews) -> None:
+    def __init__(self, sources: DataSources, overviews: Overviews) -> None:
         """Start without kept rows."""
-        self._insight = insight
+        self._sources = sources
         self._overviews = overviews
         self._kept: server_rows.Kept = {}
 
@@ -66,15 +66,15 @@ class StatusTable:
         """Return the ETag of the selected servers, with all else. Raises WrongParameter."""
         overview = await self._overviews.latest()
         page = status.page_of(overview, selection)
-        old_workers = await self._insight.old_workers()
+        old_workers = await self._sources.old_workers()
         return self._tag(overview, selection, status.status_frame(overview, NOT_ASKED, page, old_workers))
 
     async def page(self, selection: Selection) -> Tagged:
         """Return the selected servers, with all else. Raises WrongParameter."""
         overview = await self._overviews.latest()
         page = status.page_of(overview, selection)
-        traffic = self._insight.traffic_of(_shown_ids(overview, page))
-        return await self._answer(overview, selection, page, await asyncio.gather(traffic, self._insight.old_workers()))
+        traffic = self._sources.traffic_of(_shown_ids(overview, page))
+        return await self._answer(overview, selection, page, await asyncio.gather(traffic, self._sources.old_workers()))
 
     async def whole(self, of_haproxy: OfHAProxy) -> Tagged:
         """Return the whole answer."""
@@ -169,19 +169,19 @@ class TableRoute:
 
 
 def table_route(
-    table: TableRoute, services: Callable[[], Collection[str]], own: UncachedAnswers, sender: Sender
+    table: TableRoute, services: Callable[[], Collection[str]], throttle: Throttle, sender: Sender
 ) -> web.RouteDef:
     """Return the route of a table; `services` are the names that the parameter `service` may have."""
 
     async def tag_for(selection: Selection) -> ETag:
         if selection == EVERYTHING:
             return await table.tag()
-        return await own.make_in_slices(lambda: table.page_tag(selection))
+        return await throttle.run(lambda: table.page_tag(selection))
 
     async def answer_to(selection: Selection) -> Tagged:
         if selection == EVERYTHING:
             return await table.whole()
-        return await own.make_in_slices(lambda: table.page(selection))
+        return await throttle.run(lambda: table.page(selection))
 
     async def get(request: web.Request) -> web.StreamResponse:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from rosterd.admin.cache import CachedAnswer
+from rosterd.admin.cache import cached_response
 
 
 class State:
@@ -16,9 +16,7 @@ class State:
         self.made = 0
         self.may_answer = asyncio.Event()
         self.may_answer.set()
-        self.shared: CachedAnswer[None, int] = CachedAnswer(
-            self.wait_until_allowed, self.make, lambda: self.version, time.monotonic
-        )
+        self.shared = cached_response(self.wait_until_allowed, self.make, lambda: self.version, time.monotonic)
 
     async def wait_until_allowed(self) -> None:
         """Wait until the test allows an answer."""

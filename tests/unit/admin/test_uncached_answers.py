@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from rosterd.admin.cache import UncachedAnswers
+from rosterd.admin.cache import Throttle
 
 
 async def test_answers_are_made_one_after_the_other_outside_the_event_loop() -> None:
@@ -23,8 +23,8 @@ async def test_answers_are_made_one_after_the_other_outside_the_event_loop() -> 
         busy -= 1
         return threading.get_ident()
 
-    own = UncachedAnswers(time.monotonic)
-    threads = await asyncio.gather(*(own.make(make) for _ in range(5)))
+    own = Throttle(time.monotonic)
+    threads = await asyncio.gather(*(own.run_in_thread(make) for _ in range(5)))
     assert most == 1
     assert threading.get_ident() not in threads
 
@@ -38,13 +38,13 @@ async def test_event_loop_has_a_pause_as_long_as_the_last_answer_took() -> None:
         now += 0.2
         return time.monotonic()
 
-    own = UncachedAnswers(lambda: now)
-    first = await own.make(make)
-    assert await own.make(make) - first >= 0.2
+    own = Throttle(lambda: now)
+    first = await own.run_in_thread(make)
+    assert await own.run_in_thread(make) - first >= 0.2
 
 
 async def test_failed_answer_does_not_affect_the_next_one() -> None:
-    own = UncachedAnswers(time.monotonic)
+    own = Throttle(time.monotonic)
     with pytest.raises(ZeroDivisionError):
-        await own.make(lambda: 1 // 0)
-    assert await own.make(lambda: 1) == 1
+        await own.run_in_thread(lambda: 1 // 0)
+    assert await own.run_in_thread(lambda: 1) == 1

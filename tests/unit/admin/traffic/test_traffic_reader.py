@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.cache import KEPT_S, SingleFlight
+from rosterd.admin.cache import KEPT_S, SingleFlight, cached_query
 from rosterd.admin.sources import TrafficReader, read_traffic
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, Reading
 from rosterd.proxy.socket import HAProxySocket
@@ -40,7 +40,7 @@ class Proxy:
     def reader(self, deadline_s: float = 5.0) -> SingleFlight[Reading]:
         """Return a reader for this socket and clock."""
         socket = HAProxySocket(self.path, deadline_s)
-        return SingleFlight(lambda: read_traffic(socket, lambda: self.now), lambda: self.now)
+        return cached_query(lambda: read_traffic(socket, lambda: self.now), lambda: self.now)
 
 
 @pytest_asyncio.fixture
