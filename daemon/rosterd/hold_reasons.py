@@ -1,4 +1,4 @@
-"""Why a server is kept although its member is gone or drained, in words for the log, the page and the commands."""
+"""Why a server is kept although its member is gone or draining: the wording for the log, the page and the commands."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Final
 REASONS: Final[Mapping[str, str]] = {
     "failed": "its member has failed",
     "unseen": "the Serf agent does not list its member",
-    "quarantined": "its member's tags are not valid",
-    "overdue": "its member is gone, and too few other servers answer",
-    "left": "its member has left, and no other server answers",
-    "drained": "its tag drains it, and no other server answers",
+    "quarantined": "its member has invalid tags",
+    "overdue": "its member is gone, but fewer than min_servers others are healthy",
+    "left": "its member has left, but no other server is healthy",
+    "drained": "it is tagged to drain, but no other server is healthy",
 }
-"""The words for each value of `kept` in the status."""
+"""By the value of `kept` in the status."""

@@ -88,7 +88,10 @@ def test_traffic_spills_over_to_zones_in_the_order_of_the_settings(tmp_path: Pat
             near[0].crash()
             balancer.until(lambda: all(weight(balancer, web) > 1 for web in far), "traffic to the last zone")
         assert "prefers eu-1, then eu-2, then us-1" in balancer.daemon.command("status").stdout
-        assert "us-1: it helps eu-1, of which 0% serves" in balancer.daemon.command("explain", far[0].name).stdout
+        assert (
+            "us-1: takes spillover from eu-1, which is 0% healthy"
+            in balancer.daemon.command("explain", far[0].name).stdout
+        )
 
 
 def test_panic_mode_serves_all_servers_if_all_checks_fail_at_once(tmp_path: Path) -> None:

@@ -1,4 +1,8 @@
-"""Why a node gets traffic or does not: the stages from gossip to health check."""
+"""`rosterd explain`: why a node gets traffic or does not.
+
+A node passes through stages in the order of the data flow, from gossip to HAProxy's health check. Each stage shows the
+value that it saw and the setting that decided. The first stage that fails is the reason.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +28,7 @@ from rosterd.settings.schema import effective_check
 from rosterd.settings.values import as_clients_send
 from rosterd.weights.effective import Weights
 
-# The stages between a node and its traffic, from gossip to HAProxy's health check, in the order of the data flow.
-#
-# Pure. Each stage names the value that it looked at and, where a setting decided, that setting.
-
-START = "start its Serf agent, or have the agent join the cluster; for a labelled container, read the registrar's log"
+_START_AGENT = "start its Serf agent and join it to the cluster; for a labelled container, see the registrar's log"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,31 +46,31 @@ class Stage:
 def stage_of_unknown(report: Report) -> Stage:
     """Return the only stage of a node that no member is."""
     known = len(report.table.entries)
-    return _fails("gossip", f"none of the {known} known members has this name", remedy=START)
+    return _fails("gossip", f"none of the {known} known members has this name", remedy=_START_AGENT)
 
 
 def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
     """Yield the stages of a known member, up to the first one after which nothing more can be said."""
     is_alive, age_s = entry.status is Status.ALIVE, round(report.now - entry.since)
     text = f"{entry.status.value} for {age_s} s"
-    yield _holds("gossip", text) if is_alive else _fails("gossip", text, remedy=START)
+    yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_START_AGENT)
     if isinstance(entry.subject, Quarantined):
-        still = ", so that its earlier tags still hold" if entry.name in serving_in(report) else ""
-        yield _fails("tags", f"{entry.subject.reason}{still}", remedy="correct it on the node, with `serf tags -set`")
+        still = " (it still serves with its last valid tags)" if entry.name in serving_in(report) else ""
+        yield _fails("tags", f"{entry.subject.reason}{still}", remedy="correct it on the node with `serf tags -set`")
         return
     if entry.subject is None:
-        yield _fails("tags", "HAProxy served it before rosterd started, and the agent has not named it yet")
+        yield _fails("tags", "unknown: HAProxy had this server when rosterd started, and Serf has not listed it yet")
         return
-    yield _holds("tags", " ".join(f"{tag}={value}" for tag, value in sorted(entry.subject.tags.items())))
+    yield _passes("tags", " ".join(f"{tag}={value}" for tag, value in sorted(entry.subject.tags.items())))
     services = [service for service in report.services if service.matches(entry.subject.tags)]
     if not services:
         yield _no_service(report.services, entry.subject)
     elif report.decision is None:
-        yield _fails("decision", "nothing has been decided yet")
+        yield _fails("decision", "rosterd is still starting")
     else:
         for service in services:
-            yield _holds("service", f"matches {service.name}", setting="services.match", service=service.name)
-            yield from _of_service(report, report.decision, service, entry.name)
+            yield _passes("service", f"matches {service.name}", setting="services.match", service=service.name)
+            yield from _service_stages(report, report.decision, service, entry.name)
 
 
 def serving_in(report: Report, service: str = "") -> frozenset[str]:
@@ -85,7 +85,7 @@ def serving_in(report: Report, service: str = "") -> frozenset[str]:
     )
 
 
-def _holds(name: str, text: str, *, setting: str = "", service: str = "") -> Stage:
+def _passes(name: str, text: str, *, setting: str = "", service: str = "") -> Stage:
     return Stage(name=name, holds=True, text=text, setting=setting, service=service)
 
 
@@ -94,40 +94,40 @@ def _fails(name: str, text: str, *, remedy: str = "", setting: str = "", service
 
 
 def _no_service(services: Sequence[ServiceSettings], member: Member) -> Stage:
-    wishes = (
-        f"{service.name} wants " + " ".join(f"{tag}={value}" for tag, value in service.match.items())
+    required = (
+        f"{service.name} requires " + " ".join(f"{tag}={value}" for tag, value in service.match.items())
         for service in services
     )
     tags = sorted({tag for service in services for tag in service.match})
     found = " ".join(f"{tag}={member.tags[tag]}" if tag in member.tags else f"no {tag}" for tag in tags)
     return _fails(
         "service",
-        f"no service matches its tags: {'; '.join(wishes)}; it has {found}",
-        remedy="correct the tag on the node, or services.match",
+        f"no service matches its tags: {'; '.join(required)}; it has {found}",
+        remedy="correct the node's tags or services.match",
         setting="services.match",
     )
 
 
-def _of_service(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Iterator[Stage]:
+def _service_stages(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Iterator[Stage]:
     """Yield the stages of a member in one service that it matches."""
     servers = next((each.servers for each in decision.backends if each.service == service.name), ())
     server = next((each for each in servers if each.name == name), None)
     if server is None:
-        yield _left_out(report, decision, service, name)
+        yield _why_no_server(report, decision, service, name)
         return
     if held := next((hold for hold in decision.held if (hold.service, hold.name) == (service.name, name)), None):
-        yield _holds("hold", f"kept: {REASONS[held.why]}", setting="policy.hold_s", service=service.name)
+        yield _passes("hold", f"kept: {REASONS[held.why]}", setting="policy.hold_s", service=service.name)
     member = report.table.entries[name].subject
     yield from _port(report, service, member)
     yield _state(service.name, server, member)
     if (weights := report.weights.get(service.name)) is not None:
         yield from _zone(weights, service, server)
         yield from _slow_start(weights, service, server)
-        yield from _errors(weights, service, server)
+        yield from _ejection(weights, service, server)
     yield from _in_haproxy(report, service.name, server)
 
 
-def _left_out(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Stage:
+def _why_no_server(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Stage:
     """Return the rule by which a member that matches a service has no server there."""
     key = service.name, name
     # The last rule removed the server: an earlier one may have let it keep its line.
@@ -137,9 +137,9 @@ def _left_out(report: Report, decision: Decision, service: ServiceSettings, name
         return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
     entry = report.table.entries[name]
     if entry.status in (Status.FAILED, Status.UNSEEN):
-        text = f"no longer kept: {entry.status.value} for {round(report.now - entry.since)} s"
+        text = f"hold expired: {entry.status.value} for {round(report.now - entry.since)} s"
         return _fails("hold", text, setting="policy.hold_s", service=key[0])
-    return _fails("decision", "it has left the service, or comes with the next decision", service=key[0])
+    return _fails("decision", "it has left the service, or has only just joined it", service=key[0])
 
 
 def _port(report: Report, service: ServiceSettings, member: Member | Quarantined | None) -> Iterator[Stage]:
@@ -148,26 +148,25 @@ def _port(report: Report, service: ServiceSettings, member: Member | Quarantined
         return
     ports = Ports(report.services)
     if (owner := ports.owner_of_plain(member, service)) is not None:
-        text = (
-            f"{ports.port_of(member, service)}: the tag port is for {owner.name}, port.{service.name} for this service"
-        )
-        yield _holds("port", text, setting="services.port", service=service.name)
+        port = ports.port_of(member, service)
+        text = f"{port}: the port tag applies to {owner.name}; this service uses port.{service.name}"
+        yield _passes("port", text, setting="services.port", service=service.name)
 
 
 def _state(service: str, server: Server, member: Member | Quarantined | None) -> Stage:
     """Return whether the member's tags or an operator have taken the server out."""
     is_whole_node = not isinstance(member, Member) or member.state is server.state
     if server.is_by_hand:
-        remedy = f"`set server {service}/{server.name} state ready` there"
-        return _fails("state", f"{server.state.value} was set on HAProxy", remedy=remedy, service=service)
+        remedy = f"run `set server {service}/{server.name} state ready` on its runtime socket"
+        return _fails("state", f"manually set to {server.state.value} in HAProxy", remedy=remedy, service=service)
     if server.state is not AdminState.READY:
         tag, name = ("state", server.name) if is_whole_node else (f"state.{service}", f"{server.name}/{service}")
-        text = f"its tag {tag} is {server.state.value}"
-        return _fails("state", text, remedy=f"`rosterd ready {name}`", service=service)
+        text = f"tagged {tag}={server.state.value}"
+        return _fails("state", text, remedy=f"run `rosterd ready {name}`", service=service)
     if server.weight == 0:
-        remedy = "set the tag `weight`, or services.weight"
+        remedy = "raise its `weight` tag or services.weight"
         return _fails("weight", "its weight is 0", remedy=remedy, setting="services.weight", service=service)
-    return _holds("state", f"ready, weight {server.weight}", service=service)
+    return _passes("state", f"ready, weight {server.weight}", service=service)
 
 
 def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
@@ -177,72 +176,69 @@ def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterato
     name = server.tags.get(service.prefer or "", "")
     own = name or "none"
     if name == zone.name:
-        text = f"{own}, as this balancer's"
+        text = f"{own}: the same zone as this balancer"
     elif zone.shares.get(name):
-        text = f"{own}: it helps {zone.name}, of which {zone.serving_ratio:.0%} serves"
+        text = f"{own}: takes spillover from {zone.name}, which is {zone.serving_ratio:.0%} healthy"
     else:
         nearer = takewhile(lambda zones: name not in zones, zone.priorities)
         before = ", ".join([zone.name, *(each or "none" for zones in nearer for each in zones)])
-        text = f"{own}: it gets few requests while enough of {before} serves"
-    yield _holds("zone", text, setting="services.prefer", service=service.name)
+        text = f"{own}: on standby while there is enough healthy capacity in {before}"
+    yield _passes("zone", text, setting="services.prefer", service=service.name)
 
 
 def _slow_start(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield which part of its weight a server has, if it is not all."""
     if part := weights.ramp.parts.get(server.name):
-        text = f"it has {part:.0%} of its weight, and all of it after {service.slow_start_s:g} s in traffic"
-        yield _holds("start", text, setting="services.slow_start_s", service=service.name)
+        text = f"slow start: at {part:.0%} of its weight, ramping up over {service.slow_start_s:g} s"
+        yield _passes("start", text, setting="services.slow_start_s", service=service.name)
 
 
-def _errors(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
+def _ejection(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield that a server is out for its errors."""
     if ejection := weights.ejected.get(server.name):
-        text = f"{ejection.error_ratio:.0%} of its responses were errors: it is out for {ejection.lasts_s:g} s"
-        remedy = "look into the log of its application"
+        text = f"ejected for {ejection.lasts_s:g} s after an error rate of {ejection.error_ratio:.0%}"
+        remedy = "check the application's log"
         yield _fails("errors", text, remedy=remedy, setting="services.error_limit", service=service.name)
 
 
 def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]:
     """Yield whether HAProxy has the server, and what its health check says."""
     if report.running is None:
-        remedy = "start HAProxy, or look why it does not answer at proxy.runtime_socket"
-        yield _fails("haproxy", report.proxy_error or "HAProxy was not seen yet", remedy=remedy, service=service)
+        remedy = "start HAProxy, or check that it responds on proxy.runtime_socket"
+        yield _fails(
+            "haproxy", report.proxy_error or "HAProxy has not been reached yet", remedy=remedy, service=service
+        )
         return
     seen = report.running.backends.get(service, {}).get(server.name)
     if seen is None:
         why = report.action_error or "it is about to be added"
-        yield _fails("haproxy", f"HAProxy does not have it: {why}", service=service)
+        yield _fails("haproxy", f"not in HAProxy yet: {why}", service=service)
         return
-    yield _holds("haproxy", f"runs it at {server.address} port {server.port}", service=service)
+    yield _passes("haproxy", f"configured at {server.address} port {server.port}", service=service)
     if service in report.weights and server.name in report.weights[service].panic_mode.ignored:
-        text = "ignored, since too few servers pass theirs"
-        yield _holds("check", text, setting="services.panic_ratio", service=service)
+        text = "ignored in panic mode: too few servers are healthy"
+        yield _passes("check", text, setting="services.panic_ratio", service=service)
     else:
         yield _check(report, service, seen)
 
 
-def _check_by_settings(report: Report, name: str, seen: RunningServer) -> str:
+def _check_target(report: Report, name: str, seen: RunningServer) -> str:
     """Return what else is needed to repeat an HTTP check."""
     service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
     if service is None:
         return ""
     check = effective_check(service, 0.0)
     host = f"Host {check.host}" if check.host else "no Host header"
-    return f"by the settings it goes to port {check.port or seen.port} with {host}, and {check.status} pass; "
+    return f"the settings send the check to port {check.port or seen.port} with {host} and expect {check.status}; "
 
 
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.checked:
-        return _fails("check", "its first health check has not ended", setting="services.check", service=service)
+        return _fails("check", "waiting for its first health check", setting="services.check", service=service)
     if not seen.up:
-        remedy = f"{_check_by_settings(report, service, seen)}if the server is healthy, change services.check"
+        remedy = f"{_check_target(report, service, seen)}if the server is healthy, change services.check"
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
-    return _holds("check", "passes", setting="services.check", service=service)
-
-
-# What would be decided with another value of a setting.
-#
-# Pure, as deciding is: the report has all that the last decision was made from.
+    return _passes("check", "passing", setting="services.check", service=service)
 
 
 def with_setting(report: Report, assignment: str) -> Report:
@@ -253,7 +249,7 @@ def with_setting(report: Report, assignment: str) -> Report:
     """
     limits, services = with_assignment(report.limits, report.services, assignment)
     if report.view is None:
-        raise SettingsError(("nothing has been decided yet, so there is nothing to decide again",))
+        raise SettingsError(("rosterd is still starting and has made no decision yet: try again in a moment",))
     damped = DampedMembers(report.table)
     view = replace(
         report.view,
@@ -263,10 +259,6 @@ def with_setting(report: Report, assignment: str) -> Report:
     decision = decide(report.table, services, view, limits, report.now)
     return replace(report, limits=limits, services=services, decision=decision)
 
-
-# Why a node, or the members of a service, get traffic or do not.
-#
-# Pure. The reason is the first stage that does not hold.
 
 MAX_MEMBERS = 300
 """Maximum number of members in the explanation of a service."""
@@ -282,11 +274,11 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
     """
     if what_if:
         report = with_setting(report, what_if)
-    entry = _entry(report, name)
+    entry = _find_member(report, name)
     if entry is None and any(service.name == name for service in report.services):
-        return _of_whole_service(report, name, what_if)
+        return _service_explanation(report, name, what_if)
     if entry is None and re.match(r"(?i)https?://|[\w.:-]*/", name):
-        return _of_url(report, name, what_if)
+        return _url_explanation(report, name, what_if)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
     return {
@@ -296,11 +288,11 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
         "reaches": [],
         "gets_traffic": gets_traffic,
         "reason": "" if gets_traffic and all(stage.holds for stage in stages) else _reason(stages),
-        "stages": [_shown(stage) for stage in stages],
+        "stages": [_as_json(stage) for stage in stages],
     }
 
 
-def _of_url(report: Report, url: str, what_if: str) -> schema.Explanation:
+def _url_explanation(report: Report, url: str, what_if: str) -> schema.Explanation:
     stages = list(_stages_of_url(report, url, _would_serve if what_if else serving_in))
     reaches = [stage.service for stage in stages if stage.name == "servers" and stage.holds]
     return {
@@ -310,7 +302,7 @@ def _of_url(report: Report, url: str, what_if: str) -> schema.Explanation:
         "reaches": reaches,
         "gets_traffic": bool(reaches),
         "reason": "" if all(stage.holds for stage in stages) else _reason(stages),
-        "stages": [_shown(stage) for stage in stages],
+        "stages": [_as_json(stage) for stage in stages],
     }
 
 
@@ -320,7 +312,7 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
         parts = urlsplit(url if re.match(r"(?i)https?://", url) else f"//{url}")
         host, path = as_clients_send(parts.hostname or ""), quote(parts.path, safe=punctuation) or "/"
     except ValueError as error:
-        yield _fails("route", f"it is no URL ({error})", remedy="write one such as https://www.example.org/api")
+        yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
     if not (found := matching_routes(report.services, host, path)):
         yield _fails("route", "no route matches, so HAProxy responds with 404", remedy="add one to `hosts` or `paths`")
@@ -329,27 +321,27 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     beaten = "; ".join(f"{other} ({owner.name})" for other, owner in found[1:] if other != DEFAULT)
     text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
     if route == DEFAULT:
-        yield _holds("route", "no route matches, and this is the default service", service=name)
+        yield _passes("route", "no route matches, and this is the default service", service=name)
     else:
-        yield _holds("route", text, setting="services.paths" if route.path else "services.hosts", service=name)
+        yield _passes("route", text, setting="services.paths" if route.path else "services.hosts", service=name)
     if route.path and service.strip_path:
         text = f"servers get {path.removeprefix(route.path) or '/'}, with X-Forwarded-Prefix: {route.path}"
-        yield _holds("path", text, setting="services.strip_path", service=name)
+        yield _passes("path", text, setting="services.strip_path", service=name)
     shares = {name: 100.0}
     for canary in (each for each in report.services if each.canary_of == name):
         is_up = bool(serving(report, canary.name))
         share = (canary.canary_percent or 0) if is_up else 0
         shares = {name: 100 - share, canary.name: share}
         text = f"gets {share:g} % of the requests" if is_up else f"has no healthy server, so {name} gets all requests"
-        yield _holds("canary", text, setting="services.canary_percent", service=canary.name)
+        yield _passes("canary", text, setting="services.canary_percent", service=canary.name)
     for each in (each for each, share in shares.items() if share):
         if number := len(serving(report, each)):
-            yield _holds("servers", f"{number} serving", service=each)
+            yield _passes("servers", f"{number} serving", service=each)
         else:
             yield _fails("servers", f"no server of {each} is serving", remedy=f"rosterd explain {each}", service=each)
 
 
-def _of_whole_service(report: Report, service: str, what_if: str) -> schema.Explanation:
+def _service_explanation(report: Report, service: str, what_if: str) -> schema.Explanation:
     """Return why the members of a service serve or do not: each is a stage, those that do not serve first."""
     matched = next(each for each in report.services if each.name == service)
     entries = [
@@ -377,11 +369,11 @@ def _of_whole_service(report: Report, service: str, what_if: str) -> schema.Expl
         "reaches": [],
         "gets_traffic": is_enough,
         "reason": "" if is_enough else f"{serving} of its {len(entries)} members get traffic",
-        "stages": [_shown(stage) for stage in stages],
+        "stages": [_as_json(stage) for stage in stages],
     }
 
 
-def _shown(stage: Stage) -> schema.Stage:
+def _as_json(stage: Stage) -> schema.Stage:
     return {
         "stage": stage.name,
         "service": stage.service,
@@ -392,7 +384,7 @@ def _shown(stage: Stage) -> schema.Stage:
     }
 
 
-def _entry(report: Report, name: str) -> Entry | None:
+def _find_member(report: Report, name: str) -> Entry | None:
     """Return the member; if several have the name, one that is alive, and of these the newest."""
     entries = report.table.entries.values()
     named = [entry for entry in entries if name in (entry.name, entry.node)]

@@ -62,8 +62,8 @@ def denial_reason(address: Address) -> str:
         is_machine = not any(target in each for each in _NO_SINGLE_MACHINE_V6)
         is_cloud = any(target in each for each in _CLOUD_SERVICES_V6)
     if not is_machine:
-        return f"{led}is not that of one machine"
-    return f"{led}is a cloud's own service" if is_cloud else ""
+        return f"{led}is multicast, reserved or unspecified"
+    return f"{led}is a cloud metadata service" if is_cloud else ""
 
 
 # Validation of members: the one place where untrusted text becomes a type.
@@ -199,10 +199,10 @@ def _name(field: str, raw: bytes) -> str:
     text = raw.decode("ascii", "replace")
     if not NAME.fullmatch(text):
         raise _InvalidField(
-            f"{field} {_shown(raw)} is not 1 to 128 of letters, digits, '.', '_', '-', the first no sign"
+            f"{field} {_shown(raw)} must be 1 to 128 letters, digits, '.', '_' or '-', and start with a letter or digit"
         )
     if text in RESERVED_NAMES:
-        raise _InvalidField(f"{field} {_shown(raw)} is a word that HAProxy keeps for itself")
+        raise _InvalidField(f"{field} {_shown(raw)} is reserved by HAProxy")
     return text
 
 

@@ -99,7 +99,7 @@ def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
             members_total=len(stray),
             names=sorted(stray)[:MAX_LISTED],
             tags=sorted({tag for tags in stray.values() for tag in tags})[:MAX_LISTED],
-            effect="there is no such service, so the tags keep no traffic away",
+            effect="there is no such service, so the tags have no effect",
         )
 
 
@@ -170,7 +170,7 @@ def _log_full(were: Mapping[str, Mapping[str, Exclusion]], are: Mapping[str, Map
             max_servers=next(iter(left_out.values())).max_servers,
             left_out=len(left_out),
             names=list(islice(left_out, MAX_LISTED)),
-            effect="the members that came last do not serve",
+            effect="the newest members are not served",
         )
     for service in sorted(were.keys() - are.keys()):
         log.info("service.has_room", service=service)

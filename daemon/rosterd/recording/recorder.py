@@ -78,17 +78,17 @@ def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
     )
     _, head = next(values, (0, None))
     if not isinstance(head, dict) or FORMAT_KEY not in head:
-        raise RecordingError(f"{label}: is no recording; `rosterd record FILE` makes one")
+        raise RecordingError(f"{label}: not a recording; make one with `rosterd record FILE`")
     if head[FORMAT_KEY] != FORMAT:
         version = head.get("version", "unknown")
         formats = f"has the format {str(head[FORMAT_KEY])[:20]}, and this version reads {FORMAT}"
         raise RecordingError(f"{label}: {formats}; replay it with the version that wrote it, rosterd {version}")
     for index, (number, frame) in enumerate(values):
         if not is_frame(frame):
-            raise RecordingError(f"{label}: line {number}: is no decision")
+            raise RecordingError(f"{label}: line {number}: not a decision")
         if index == 0 and not frame["is_whole"]:
             raise RecordingError(
-                f"{label}: line {number}: its first decision is not whole; the file lacks its beginning"
+                f"{label}: line {number}: the first frame is not a keyframe; the start of the file is missing"
             )
         yield frame
 
@@ -102,7 +102,7 @@ def _parsed(line: str, label: str) -> object:
     try:
         return parse_json(line)
     except ValueError as error:
-        raise RecordingError(f"{label}: is damaged, perhaps cut: {error}") from error
+        raise RecordingError(f"{label}: is damaged or truncated: {error}") from error
 
 
 # The newest frames on disk, in two files that take turns: when one is full, the other begins anew.
@@ -215,7 +215,7 @@ def _ring_frame(line: str, path: Path, number: int) -> Frame:
             f"use the version that wrote it, or {_REMEDY}"
         )
     if not is_frame(frame):
-        raise RecordingError(f"{path}: line {number}: is no decision; {_REMEDY}")
+        raise RecordingError(f"{path}: line {number}: not a decision; {_REMEDY}")
     return frame
 
 
@@ -232,7 +232,7 @@ def _open_regular(path: Path, flags: int) -> int:
     descriptor = os.open(path, flags | os.O_NONBLOCK | os.O_NOFOLLOW, 0o600)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
-        raise OSError(errno.EINVAL, "is no regular file", str(path))
+        raise OSError(errno.EINVAL, "not a regular file", str(path))
     return descriptor
 
 

@@ -62,8 +62,8 @@ FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
 
 REASONS = {
-    "unknown": (report(record("other")), "none of the 1 known members has this name: start its Serf agent, "),
-    "left": (report(record("web-1", status="left")), "left for 100 s: start its Serf agent, or "),
+    "unknown": (report(record("other")), "none of the 1 known members has this name: start its Serf agent "),
+    "left": (report(record("web-1", status="left")), "left for 100 s: start its Serf agent and "),
     "tags": (report(record("web-1", port="x")), "tag port 'x' is not a number from 1 to 65535: correct it on the node"),
     "tags, by the tag node": (
         report(record("web-1-a2b3", node="web-1", port="x")),
@@ -71,23 +71,30 @@ REASONS = {
     ),
     "service": (
         report(record("web-1", role="shopp")),
-        "no service matches its tags: nodes wants role=backend; it has role=shopp: correct the tag on the node, or ",
+        "no service matches its tags: nodes requires role=backend; it has role=shopp: correct the node's tags",
     ),
     "address": (
         report(record("web-1", "192.0.2.1")),
         "address 192.0.2.1 is in none of policy.networks: if the node is yours, add",
     ),
+    "static server": (
+        report(WEB, view=replace(EMPTY, template_servers={"nodes": {"web-1": None}})),
+        "the template has a server of its own by this name: rename one of the two",
+    ),
     "endpoint": (report(record("a"), WEB), "a has the same address and port: give one of the two another port"),
     "damping": (report(*OTHERS, WEB, view=FLAPS), "damped for flapping, for another 40 s: find out why"),
     "room": (report(*OTHERS, WEB), "the service is full (max_servers = 2): raise services.max_servers"),
-    "drain": (report(record("web-1", state="drain")), "its tag state is drain: `rosterd ready web-1`"),
-    "manual state": (report(WEB, view=MANUAL), "maint was set on HAProxy: `set server nodes/web-1 state ready` there"),
-    "weight": (report(record("web-1", weight="0")), "its weight is 0: set the tag `weight`, or services.weight"),
-    "HAProxy": (replace(report(WEB), running=None, proxy_error="no socket"), "no socket: start HAProxy, or look why"),
-    "not added": (report(WEB, runs={"web-1": None}), "HAProxy does not have it: it is about to be added"),
+    "drain": (report(record("web-1", state="drain")), "tagged state=drain: run `rosterd ready web-1`"),
+    "manual state": (
+        report(WEB, view=MANUAL),
+        "manually set to maint in HAProxy: run `set server nodes/web-1 state ready`",
+    ),
+    "weight": (report(record("web-1", weight="0")), "its weight is 0: raise its `weight` tag or services.weight"),
+    "HAProxy": (replace(report(WEB), running=None, proxy_error="no socket"), "no socket: start HAProxy, or check"),
+    "not added": (report(WEB, runs={"web-1": None}), "not in HAProxy yet: it is about to be added"),
     "first check": (
         report(WEB, runs={"web-1": {"checked": False, "weight": 0}}),
-        "its first health check has not ended",
+        "waiting for its first health check",
     ),
     "check": (report(WEB, runs={"web-1": DOWN}), "health check failed: TCP check: connection refused"),
 }
@@ -99,6 +106,14 @@ def test_reason_is_a_sentence_with_its_remedy(found: Report, reason: str) -> Non
     answer = explanation(found, "web-1")
     assert not answer["gets_traffic"]
     assert answer["reason"].startswith(reason)
+
+
+def test_remedy_is_that_of_the_rule_that_applied():
+    stages = {name: explanation(REASONS[name][0], "web-1")["stages"][-1] for name in ("address", "static server")}
+    assert {name: (each["stage"], each["setting"]) for name, each in stages.items()} == {
+        "address": ("address", "policy.networks"),
+        "static server": ("address", ""),
+    }
 
 
 def test_node_that_gets_traffic_has_all_stages() -> None:
@@ -117,8 +132,8 @@ def test_invalid_tag_of_a_node_that_still_serves_is_the_first_reason() -> None:
     found = report(record("web-1", weight="1O0"), view=replace(EMPTY, served=before.lines))
     answer = explanation(found, "web-1")
     assert answer["reason"] == (
-        "tag weight '1O0' is not a number from 0 to 256, so that its earlier tags still hold: "
-        "correct it on the node, with `serf tags -set`"
+        "tag weight '1O0' is not a number from 0 to 256 (it still serves with its last valid tags): "
+        "correct it on the node with `serf tags -set`"
     )
 
 
@@ -159,7 +174,7 @@ def test_hold_may_be_tried_with_another_length() -> None:
     kept = explanation(found, "web-1", "policy.hold_s=200")["stages"]
     gone = explanation(found, "web-1", "policy.hold_s=20")["stages"]
     assert "hold" in [stage["stage"] for stage in kept if stage["holds"]]
-    assert [stage["text"] for stage in gone if stage["stage"] == "hold"] == ["no longer kept: failed for 100 s"]
+    assert [stage["text"] for stage in gone if stage["stage"] == "hold"] == ["hold expired: failed for 100 s"]
 
 
 @pytest.mark.parametrize(
@@ -214,7 +229,7 @@ def test_service_counts_only_its_own_servers() -> None:
     answer = explanation(found, "grpc")
     assert (answer["gets_traffic"], answer["reason"]) == (False, "0 of its 1 members get traffic")
     (stage,) = answer["stages"]
-    assert stage["text"] == "its tag state.grpc is drain: `rosterd ready web-1/grpc`"
+    assert stage["text"] == "tagged state.grpc=drain: run `rosterd ready web-1/grpc`"
     assert explanation(found, "nodes")["gets_traffic"]
     assert explanation(found, "web-1")["gets_traffic"]
 
@@ -226,19 +241,19 @@ def test_stage_of_a_service_at_another_port_names_its_tag() -> None:
     found = replace(report(), table=table, services=services, decision=decide(table, services, EMPTY, LIMITS, 10.0))
     stages = {(each["service"], each["stage"]): each for each in explanation(found, "web-1")["stages"]}
     assert ("web", "port") not in stages
-    assert stages["grpc", "port"]["text"] == "9000: the tag port is for web, port.grpc for this service"
-    assert stages["grpc", "state"]["text"] == "its tag state.grpc is drain"
-    assert stages["grpc", "state"]["remedy"] == "`rosterd ready web-1/grpc`"
+    assert stages["grpc", "port"]["text"] == "9000: the port tag applies to web; this service uses port.grpc"
+    assert stages["grpc", "state"]["text"] == "tagged state.grpc=drain"
+    assert stages["grpc", "state"]["remedy"] == "run `rosterd ready web-1/grpc`"
 
 
 @pytest.mark.parametrize(
     ("tags", "down", "text"),
     [
-        ({"zone": "eu-1"}, False, "eu-1, as this balancer's"),
-        ({"zone": "eu-2"}, False, "eu-2: it gets few requests while enough of eu-1 serves"),
-        ({}, True, "none: it helps eu-1, of which 0% serves"),
-        ({"zone": "us-1"}, False, "us-1: it gets few requests while enough of eu-1, eu-2 serves"),
-        ({"zone": "us-1"}, True, "us-1: it gets few requests while enough of eu-1, eu-2 serves"),
+        ({"zone": "eu-1"}, False, "eu-1: the same zone as this balancer"),
+        ({"zone": "eu-2"}, False, "eu-2: on standby while there is enough healthy capacity in eu-1"),
+        ({}, True, "none: takes spillover from eu-1, which is 0% healthy"),
+        ({"zone": "us-1"}, False, "us-1: on standby while there is enough healthy capacity in eu-1, eu-2"),
+        ({"zone": "us-1"}, True, "us-1: on standby while there is enough healthy capacity in eu-1, eu-2"),
     ],
 )
 def test_zone_of_a_server_is_a_stage(tags: Mapping[str, str], down: bool, text: str) -> None:  # noqa: FBT001
@@ -261,7 +276,7 @@ def test_part_of_a_weight_is_a_stage() -> None:
     assert found.decision is not None
     weights = weigh(Facts(service, found.decision.backends[0]), None, 100.0)
     answer = explanation(replace(found, services=(service,), weights={"nodes": weights}), "web-1")
-    text = "it has 10% of its weight, and all of it after 20 s in traffic"
+    text = "slow start: at 10% of its weight, ramping up over 20 s"
     assert [each["text"] for each in answer["stages"] if each["stage"] == "start"] == [text]
     assert answer["gets_traffic"]
 
@@ -272,7 +287,7 @@ def test_reason_of_an_ejected_server_has_its_share_of_errors() -> None:
     weights = weigh(Facts(ServiceSettings(name="nodes"), found.decided.backends[0]), None, 100.0)
     weights = replace(weights, ejected={"web-1": Ejection(20.0, 120.0, 1 / 3)})
     answer = explanation(replace(found, weights={"nodes": weights}), "web-1")
-    reason = "33% of its responses were errors: it is out for 20 s: look into the log of its application"
+    reason = "ejected for 20 s after an error rate of 33%: check the application's log"
     assert (answer["gets_traffic"], answer["reason"]) == (True, reason)
 
 
@@ -284,7 +299,7 @@ def test_reason_of_an_ejected_server_has_its_share_of_errors() -> None:
         ("bücher.example/a", ["nodes"], "has no healthy server, so nodes gets all"),
         ("/a", [], "no server of empty"),
         ("/ab", [], "404"),
-        ("http://[", [], "no URL"),
+        ("http://[", [], "not a valid URL"),
     ],
 )
 def test_url_is_explained_by_its_route(url, reaches, words):

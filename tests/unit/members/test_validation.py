@@ -137,7 +137,7 @@ class TestName:
     @pytest.mark.parametrize("name", ["FRONTEND", "BACKEND"])
     def test_member_with_a_reserved_name_of_haproxy_is_quarantined(self, name: str) -> None:
         """It would be taken for HAProxy's own rows in the statistics."""
-        assert "keeps for itself" in reason_of(parse_member(record(name)))
+        assert "reserved by HAProxy" in reason_of(parse_member(record(name)))
 
     def test_quarantined_member_keeps_its_node_name_if_that_is_valid(self) -> None:
         """People search for the node by this name, above all while something is wrong with it."""
@@ -159,14 +159,15 @@ class TestName:
     def test_tag_node_has_the_same_rules_as_the_name(self) -> None:
         """It is part of log lines, too."""
         assert reason_of(parse_member(with_tag("node", b"a\nb"))) == (
-            r"tag node 'a\u000ab' is not 1 to 128 of letters, digits, '.', '_', '-', the first no sign"
+            r"tag node 'a\u000ab' must be 1 to 128 letters, digits, '.', '_' or '-', "
+            "and start with a letter or digit"
         )
 
     def test_long_name_is_cut_in_the_reason(self) -> None:
         """The beginning is enough to recognize it, and the number of missing bytes is given."""
         reason = reason_of(parse_member(record("a" * 300)))
         assert f"'{'a' * 80}' and 220 bytes more" in reason
-        assert reason_of(parse_member(record("-" * 80))).startswith(f"name '{'-' * 80}' is not")
+        assert reason_of(parse_member(record("-" * 80))).startswith(f"name '{'-' * 80}' must be")
 
 
 class TestAddress:
@@ -203,7 +204,7 @@ class TestAddress:
     )
     def test_address_that_is_not_one_machine_is_quarantined(self, address: str) -> None:
         """These are unspecified, broadcast and multicast addresses, mapped or not."""
-        assert reason_of(parse_member(record("a", address))).endswith("is not that of one machine")
+        assert reason_of(parse_member(record("a", address))).endswith("is multicast, reserved or unspecified")
 
     @pytest.mark.parametrize("address", ["fe80::1", "169.254.169.254", "::ffff:169.254.169.254"])
     def test_link_local_address_is_quarantined(self, address: str) -> None:
@@ -222,19 +223,19 @@ class TestAddress:
     def test_address_that_is_not_one_machine_is_refused_in_every_notation(self, target: str, form: int) -> None:
         """The address that is really reached counts."""
         address = (target, *forms_of(target))[form]
-        assert "is not that of one machine" in reason_of(parse_member(record("a", address)))
+        assert "is multicast, reserved or unspecified" in reason_of(parse_member(record("a", address)))
 
     @pytest.mark.parametrize(
         ("address", "reason"),
         [
             ("169.254.1.1", "is link-local"),
-            ("224.0.0.1", "is not that of one machine"),
-            ("100.100.100.200", "is a cloud's own service"),
-            ("fd00:ec2::254", "is a cloud's own service"),
-            ("::2", "leads to 0.0.0.2, which is not that of one machine"),
+            ("224.0.0.1", "is multicast, reserved or unspecified"),
+            ("100.100.100.200", "is a cloud metadata service"),
+            ("fd00:ec2::254", "is a cloud metadata service"),
+            ("::2", "leads to 0.0.0.2, which is multicast, reserved or unspecified"),
             ("64:ff9b::a9fe:101", "leads to 169.254.1.1, which is link-local"),
-            ("64:ff9b::e000:1", "leads to 224.0.0.1, which is not that of one machine"),
-            ("64:ff9b::6464:64c8", "leads to 100.100.100.200, which is a cloud's own service"),
+            ("64:ff9b::e000:1", "leads to 224.0.0.1, which is multicast, reserved or unspecified"),
+            ("64:ff9b::6464:64c8", "leads to 100.100.100.200, which is a cloud metadata service"),
         ],
     )
     def test_reason_names_the_address_that_is_really_reached(self, address: str, reason: str) -> None:

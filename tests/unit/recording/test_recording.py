@@ -158,7 +158,7 @@ def test_ring_without_a_format_is_read_and_continued(frames: Sequence[Frame], tm
     [
         ('{"rosterd_recording":2,"moment":1}', "has format 2, and this rosterd has format 1"),
         ('{"at":1,"rosterd_recording":10}', "has format 10"),
-        ('{"other": 1}', "line 3: is no decision"),
+        ('{"other": 1}', "line 3: not a decision"),
         ("[1]", "line 3: is damaged"),
     ],
 )
@@ -258,7 +258,7 @@ async def test_pipe_in_place_of_a_recording_does_not_block_the_daemon(tmp_path: 
     recorder.write()
     os.close(reader)
     os.close(other)
-    assert recorder.error == f"{tmp_path}: is no regular file"
+    assert recorder.error == f"{tmp_path}: not a regular file"
     with pytest.raises(OSError, match="regular file"):
         list(frames_in(tmp_path))
 
@@ -269,16 +269,16 @@ HEAD = json.dumps({"rosterd_recording": 1, "version": "1.0"})
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("", "f: is no recording; `rosterd record FILE` makes one"),
-        ("hello", "f: line 1: is damaged, perhaps cut: "),
-        ("[]", "f: is no recording"),
+        ("", "f: not a recording; make one with `rosterd record FILE`"),
+        ("hello", "f: line 1: is damaged or truncated: "),
+        ("[]", "f: not a recording"),
         ('{"rosterd_recording": 9, "version": "7.0"}', "f: has the format 9, and this version reads 1"),
-        (f"{HEAD}\n{{}}", "f: line 2: is no decision"),
-        (f'{HEAD}\n{{"at": 1', "f: line 2: is damaged, perhaps cut: "),
-        (f"{HEAD}\n{'[' * 100_000}", "f: line 2: is damaged, perhaps cut: "),
+        (f"{HEAD}\n{{}}", "f: line 2: not a decision"),
+        (f'{HEAD}\n{{"at": 1', "f: line 2: is damaged or truncated: "),
+        (f"{HEAD}\n{'[' * 100_000}", "f: line 2: is damaged or truncated: "),
         (
             f'{HEAD}\n{{"at":1,"time":"","is_whole":false,"set":{{}},"gone":{{}}}}',
-            "f: line 2: its first decision is not",
+            "f: line 2: the first frame is not",
         ),
     ],
     ids=["empty", "text", "list", "format", "object", "cut", "deep", "no beginning"],
