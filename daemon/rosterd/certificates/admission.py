@@ -82,7 +82,6 @@ class Admission:
 
 
 def without_https(settings: Settings) -> Settings:
-    """Return the settings without the section `tls`."""
     return settings.model_copy(update={"tls": TlsSettings()})
 
 

@@ -1,4 +1,14 @@
-"""Certificates as values, those that HAProxy should serve, and the changes that lead there. Pure."""
+"""The certificates that HAProxy should serve, and the changes that lead there. Pure.
+
+- An unusable file changes nothing: the certificate that HAProxy has for it stays.
+- A new certificate has to be valid now. One that expires in use stays until a valid one has any of its hosts. HAProxy
+  ignores dates: it prefers an exact name to a wildcard, ECDSA to RSA, and what it loaded first.
+- So HAProxy gets none that another file has superseded: one with all of its names, the same key type and a later start.
+- Clients that request an unknown name, or none, get a copy of one of the certificates. It has its own path, since
+  HAProxy cannot remove its default certificate while it runs.
+- HAProxy 2.6 can crash when it is sent a large certificate, or asked to show one. Such a certificate changes by a
+  reload, and has a second copy, its marker, whose name in HAProxy's list says which one is loaded.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +60,11 @@ class Certificate:
         return len(self.pem) > 15_000 or sum(len(f"DNS:{name}, ") for name in self.names) > 12_000
 
     def is_valid_at(self, now: float) -> bool:
-        """Judge the dates alone."""
         return self.valid_from <= now < self.expires_at
 
 
 FileResult: TypeAlias = Certificate | BadCertificate
-"""What a file is: a certificate, or the reason why it is none."""
+"""A file's certificate, or the reason why it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,21 +80,6 @@ class CertificateFile:
     expires_at: float | None = None
     error: str = ""
 
-
-# What HAProxy should serve with, and what has to be done for that.
-#
-# Rules:
-#
-# - A file that cannot be used changes nothing: the certificate that HAProxy has for it stays.
-# - A new certificate has to be valid now. One that expires while it is in use stays until a valid one has any
-#   of its hosts. HAProxy ignores dates: it prefers an exact name to a wildcard, ECDSA to RSA, and what it loaded first.
-# - HAProxy shows the first one that it has loaded of several with the same name. So it gets none that another file has
-#   replaced: one with all of its names, the same type of key and a later beginning.
-# - Clients that request an unknown name, or none, get a copy of one of the certificates. It has a place of its own,
-# since
-#   HAProxy cannot remove its default certificate while it runs.
-# - HAProxy 2.6 can crash when it is sent a large certificate, or asked to show one. So such a certificate changes by a
-#   reload, and has a second copy, its marker: the name of the marker in HAProxy's list says which one is loaded.
 
 Copies = Mapping[str, Certificate]
 """HAProxy's copies of the certificates, by their paths below its directory."""
@@ -112,8 +106,6 @@ class Loaded:
 
 
 class CopyChange(Enum):
-    """What has to be done with a copy."""
-
     ADD = "add"
     REPLACE = "replace"
     REMOVE = "remove"
@@ -121,7 +113,7 @@ class CopyChange(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The copies that HAProxy should have, and what the status says of the files."""
+    """The copies that HAProxy should have, and the status of each file."""
 
     copies: Copies
     files: tuple[CertificateFile, ...]
@@ -135,7 +127,6 @@ def path_of(file: str) -> str:
 
 
 def file_of(path: str) -> str:
-    """Return the name of the file of a copy."""
     return path.rpartition("/")[2].removesuffix("~pem")
 
 
@@ -144,12 +135,11 @@ MARKER = f"{CERTIFICATES}/~"
 
 
 def marker_of(path: str, certificate: Certificate) -> str:
-    """Return the path of the marker of a large copy."""
     return f"{_marker_key(path)}~{certificate.fingerprint}~{certificate.chain_length}~{certificate.expires_at:.0f}"
 
 
 def loaded_by_markers(paths: Collection[str]) -> dict[str, Loaded]:
-    """Return what the markers among these paths say of the others."""
+    """Return the large certificates that the markers among these paths identify."""
     found: dict[str, Loaded] = {}
     for path in paths:
         if path.startswith(MARKER) and path.count("~") == 4:
@@ -248,7 +238,6 @@ def _age(certificate: Certificate) -> tuple[float, float]:
 
 
 def changes_of_copies(wanted: Copies, copies: Copies) -> Mapping[str, CopyChange]:
-    """Return the copies that have to change on disk."""
     found = {
         path: CopyChange.REPLACE if path in copies else CopyChange.ADD
         for path in wanted
@@ -266,7 +255,7 @@ def hidden_changes(old: Copies, new: Copies) -> frozenset[str]:
 def changes_of_haproxy(
     copies: Copies, loaded: Mapping[str, Loaded], hidden: Collection[str]
 ) -> Mapping[str, CopyChange]:
-    """Return what HAProxy has to change to run with the copies; `hidden` are changes that it has not read either."""
+    """Return what HAProxy has to change to run with the copies; `hidden` are changes that it cannot show."""
     found: dict[str, CopyChange] = {}
     for path, certificate in copies.items():
         if path not in loaded:

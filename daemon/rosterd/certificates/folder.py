@@ -1,4 +1,9 @@
-"""The folder in which an operator or an ACME client puts certificates."""
+"""Reads and watches the folder in which an operator or an ACME client puts certificates. docs/tls.md has the layouts.
+
+Edits are debounced like those of the settings, and only changed files are read again. They are read in batches, so that
+thousands of them are not taken for a file system that hangs. Subfolders are polled: each watch would take two threads
+and one of the user's 128 inotify instances.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +21,6 @@ from rosterd.config.files import FileChange, FileState, FileStates, Settling, st
 from rosterd.settings.values import FILE_NAME
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import read_regular, stamp_of
-
-# The folder in which an operator, or an ACME client, puts certificates.
-#
-# An adapter: it reads files when its callers ask for it. They run it in a thread. docs/tls.md lists the layouts.
 
 MAX_SOURCES = 10_000
 MAX_FILE_BYTES = 1024 * 1024
@@ -91,7 +92,6 @@ def certificate_in(content: bytes, key_file: bytes = b"", issuer_file: bytes = b
 
 
 def unreadable(error: Exception) -> str:
-    """Return why a file or a folder cannot be read."""
     reason = f"cannot be read: {getattr(error, 'strerror', None) or error}"
     if isinstance(error, PermissionError):
         return f"{reason}: let rosterd's group read it, and enter the folders on its path and on that of a link"
@@ -99,7 +99,6 @@ def unreadable(error: Exception) -> str:
 
 
 def stand_in() -> Certificate:
-    """Return a certificate that no client trusts, with which HAProxy can start."""
     from rosterd.certificates import pem  # noqa: PLC0415  the import takes a moment
 
     return pem.stand_in()
@@ -136,20 +135,13 @@ def _content(path: Path | None, name: str) -> bytes:
         raise BadCertificate(f"{subject} {unreadable(error)}") from None
 
 
-# The folder of certificates while it changes: when its files are complete, and what they are.
-#
-# `settling` decides when a file is complete, as for settings and template. Only files that have changed are read again.
-# Many are read in parts, so that thousands of them are no folder that does not answer. Subfolders are
-# polled: each watch would take two threads and one of the user's 128 inotify instances.
-
 FILES_AT_A_TIME = 200
 
 
 class WatchedFolder:
-    """Knows the state of each file, and what was read from it."""
+    """Caches the state of each file, and what was read from it. `clock` is monotonic seconds."""
 
     def __init__(self, path: Path, clock: Callable[[], float]) -> None:
-        """Start without a look at the folder; `clock` is monotonic seconds."""
         self.path = path
         self._clock = clock
         self._reader = FileReader()
@@ -167,12 +159,12 @@ class WatchedFolder:
             self._settling.note(path, change, self._clock())
 
     async def watch_by(self, watcher: Watcher) -> None:
-        """Have a watcher report changes. If the folder does not answer now, polling finds them."""
+        """Have a watcher report changes. If the file system hangs now, polling finds them."""
         with suppress(FilesHang):
             await self._reader.run(partial(watcher.follow, [self.path]))
 
     async def has_changed(self) -> bool:
-        """Return True once if files have changed and are complete. A folder that does not answer has not changed."""
+        """Return True once when files have changed and are complete; False while the file system hangs."""
         settling = self._settling
         try:
             looks = await self._reader.run(partial(_looks_in, self.path, settling.known))
@@ -182,7 +174,7 @@ class WatchedFolder:
         return settling.look(looks, self._clock())
 
     async def read(self) -> Mapping[str, FileResult]:
-        """Return what the files are, by their names. Raises OSError or `FilesHang` if the folder cannot be read."""
+        """Return the result of each file by its name. Raises OSError or `FilesHang`."""
         sources = await self._reader.run(partial(sources_in, self.path))
         looks = await self._reader.run(partial(_looks_in, self.path, self._settling.known))
         if not self._settling.known:

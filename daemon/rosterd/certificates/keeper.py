@@ -1,4 +1,16 @@
-"""Keeps HAProxy's certificates in step with the files, without a reload."""
+"""Keeps HAProxy's certificates in step with the files, without a reload.
+
+- HAProxy reads copies. So a damaged or half-written file cannot keep it from starting, and it needs no access to the
+  operator's folder. The copies change first, HAProxy second: whatever happens between, its next start is right.
+- What HAProxy runs with is read, not remembered: a reload may have loaded older copies.
+- HAProxy takes a file with `set` and `commit`. It has one such transaction at a time, so a failed one is aborted.
+- A certificate that HAProxy refuses to change at run time costs one reload. One that it cannot use at all is reported
+  as an invalid file. Neither holds up the others.
+- The status shows a certificate once HAProxy has it, not once its copy is written.
+- No error contains a payload. HAProxy's responses do not quote it either, since it has no empty line.
+
+Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.4; responses recorded from 2.6.12 and 3.4.7.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +57,9 @@ from rosterd.system.process import forbid_core_dumps
 
 log = structlog.get_logger(__name__)
 
-# HAProxy's copies of the certificates: what it reads when it starts, and at each reload.
-#
-# An adapter. With copies, a file that was damaged or half written keeps no HAProxy from starting, and HAProxy needs no
-# right to read the folder of the operator.
-
 _DIRECTORY_MODE = 0o750
 _FILE_RIGHTS = Rights(0o640)
-"""The group is rosterd's, and HAProxy's: it reads the configuration by it too."""
+"""HAProxy is in rosterd's group, through which it also reads the configuration."""
 
 
 def read_copies(directory: Path) -> Copies:
@@ -101,16 +108,6 @@ def _has_content(path: Path, content: bytes) -> bool:
     return path.exists() and read_regular(path) == content
 
 
-# The certificates that HAProxy runs with: read and changed over its runtime socket.
-#
-# Rules:
-#
-# - HAProxy takes a file in two steps, `set` and `commit`. It has one such transaction at a time, so a failed one is
-#   aborted at once.
-# - A text that is sent is never part of an error. HAProxy's answers do not quote it either, since it has no empty line.
-#
-# Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.4; replies recorded from 2.6.12 and 3.4.7.
-
 _FINGERPRINT = re.compile(r"^SHA1 FingerPrint: ([0-9A-F]{40})$", re.MULTILINE)
 _SERIAL = re.compile(r"^Serial: ([0-9A-F]+)$", re.MULTILINE)
 _EXPIRY = re.compile(r"^notAfter: (\w{3} +\d+ \d\d:\d\d:\d\d \d{4} GMT)$", re.MULTILINE)
@@ -123,7 +120,6 @@ class CertificateRefused(Exception):
     """HAProxy has not changed a certificate. `is_invalid` says that the certificate itself is the reason."""
 
     def __init__(self, reply: str) -> None:
-        """Take HAProxy's answer."""
         super().__init__(" ".join(reply.split()) or _TOO_LONG)
         self.is_invalid = bool(_INVALID.search(reply))
 
@@ -194,28 +190,17 @@ def _loaded(answer: str) -> Loaded:
     )
 
 
-# Keeps HAProxy's certificates in step with the files: a renewed, new or removed one needs no reload.
-#
-# Rules:
-#
-# - The copies on disk change first, HAProxy second: whatever happens between, HAProxy's next start has the right ones.
-# - What HAProxy runs with is read, not remembered: a reload may have read older copies, so it is compared again.
-# - A certificate that HAProxy refuses to change while it runs is one reload. One that it cannot use at all is a file
-# with
-#   a mistake. Neither holds up the other certificates.
-# - The status shows a certificate once HAProxy has it, not once its copy is written.
-
 LOOK_EVERY_S = 10.0
-"""The interval at which the files are examined without an event."""
+"""The interval at which the files are polled."""
 
 ASK_EVERY_S = 60.0
-"""The interval at which HAProxy is asked what it runs with, if nothing has changed."""
+"""The interval at which HAProxy is polled while nothing changes."""
 
 MAX_NAMES_LOGGED = 20
 
 
 class CertificateKeeper:
-    """Follows the folder of the settings that are in force."""
+    """Follows the folder that the applied settings name."""
 
     def __init__(self, socket: HAProxySocket, clock: Callable[[], float], time_of_day: Callable[[], float]) -> None:
         """Start without HTTPS; `clock` is monotonic seconds, `time_of_day` seconds since 1970."""
@@ -232,14 +217,14 @@ class CertificateKeeper:
         self._directory = Path()
         self._copies: Copies = {}
         self._accepted: Copies = {}
-        """The copies before the changes that HAProxy has not answered yet."""
+        """The copies as of the last change that HAProxy has confirmed."""
         self._changes: Mapping[str, CopyChange] = {}
         """The changes of the copies that HAProxy is not known to have."""
         self._hidden: frozenset[str] = frozenset()
-        """Those of them that a look at HAProxy would not find."""
+        """Those of them that polling HAProxy would not reveal."""
         self._target = Wanted({}, ())
         self._stuck: Mapping[str, tuple[float | None, str]] = {}
-        """The copies that HAProxy did not take: when its own certificate expires, and its reason."""
+        """For each copy that HAProxy refused: when the certificate that it still has expires, and its reason."""
         self._refused: dict[bytes, str] = {}
         """HAProxy's reasons against certificates that it cannot use, by a digest: their keys do not stay in memory."""
         self._reloaded_for: frozenset[Certificate | None] = frozenset()
@@ -266,7 +251,7 @@ class CertificateKeeper:
         self._noted.set()
 
     def reason_to_reload(self, worker: int) -> str:
-        """Return why HAProxy's worker has to be replaced for a certificate; empty if it has not."""
+        """Return why a certificate needs a reload; empty if none does."""
         if worker != self._worker:
             if self._reload_reason:  # it has started since, and has read the copies
                 self._hidden = frozenset()
@@ -358,7 +343,7 @@ class CertificateKeeper:
         return found
 
     def _show(self, target: Wanted) -> None:
-        """Take the state of the files, and log each new mistake once."""
+        """Update the status of the files, and log each new error once."""
         known = {(each.file, each.error) for each in self._target.files}
         self._target = target
         self.files = tuple(self._served())
@@ -388,7 +373,7 @@ class CertificateKeeper:
     # --- from the copies to HAProxy --------------------------------------------------------------------------------
 
     async def _follow_haproxy(self, folder: WatchedFolder) -> None:
-        """Have HAProxy run with the copies. Without an answer, or without HTTPS yet, it reads them when it starts."""
+        """Apply the copies to HAProxy. One that is down, or has no HTTPS yet, reads them when it starts."""
         worker, refusals = self._worker, dict[str, CertificateRefused]()
         try:
             loaded = await loaded_certificates(self._socket, self._directory)

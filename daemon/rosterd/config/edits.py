@@ -1,4 +1,15 @@
-"""Watches settings and template: each edit becomes a candidate, or an error."""
+"""Watches settings and template: each edit becomes a candidate revision, or an error with the reason.
+
+- Watchdog reports events from its own thread. It watches directories, because editors and `os.replace` put a new inode
+  in place of a file. Polling finds what it misses.
+- Contents matter, not events: once `files.Settling` finds an edit complete, the files are read and compared.
+- A broken edit changes nothing. The rollout keeps its error, which is logged once, as is its end.
+- An edit for which the machine had no memory or time is retried. So are settings that were rejected or held back for
+  their certificates, which may be corrected without an edit.
+- Settings that need a restart keep their old values, and the log names them.
+- The control loop continues while files are read and tested, and takes the result later. A file system that hangs and a
+  template that does not terminate are broken edits.
+"""
 
 from __future__ import annotations
 
@@ -31,11 +42,6 @@ from rosterd.system.file_reader import FileReader, FilesHang, read_within
 from rosterd.system.files import stamp_of
 
 log = structlog.get_logger(__name__)
-
-# The watcher of settings and template: watchdog, in its own thread.
-#
-# It watches the directories of the files, because editors and `os.replace` put a new inode in place of a file, and
-# reports the changes of each file. It reads no file: `settling` decides when an edit is complete, and `edits` reads it.
 
 STOP_WITHIN_S = 1.0
 """The maximum wait for the end of the watcher's thread, so that it cannot keep the daemon from stopping."""
@@ -84,7 +90,6 @@ class Watcher:
     """Watches files; each edit may change which files these are."""
 
     def __init__(self) -> None:
-        """Start without watched files."""
         self._files: frozenset[Path] = frozenset()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._observer: BaseObserver | None = None
@@ -158,25 +163,12 @@ def _paths_of(file: Path) -> tuple[Path, Path]:
     return Path(os.path.realpath(file.parent)) / file.name, Path(os.path.realpath(file))
 
 
-# The operator's edits of settings and template: each becomes a candidate, or an error with the reason.
-#
-# Rules:
-#
-# - An edit is read when its files are complete; `settling` decides when they are.
-# - Contents matter, not events: when a file may have changed, it is read again and compared.
-# - A broken edit changes nothing. The rollout keeps its error. The daemon logs the error once, and logs its end.
-# - An edit for which the machine had no memory or time is tried again, as if its files had just been written.
-# - So are settings that were rejected or held back for their certificates, which may be corrected without an edit.
-# - Settings that need a restart keep their old values, and the log names them.
-# - Files are read, watched and tested beside the loop, which continues meanwhile and takes the result later. Files that
-#   do not answer, and a template that does not end, are broken edits.
-
 KEPT = "the last known good settings and template stay in force"
 USED = "they are used as far as they go: there are no last good ones"
 """The effects that the log names for settings and a template with a mistake."""
 
 LOOK_EVERY_S = 1.0
-"""The interval at which the files are examined without an event."""
+"""The interval at which the files are polled."""
 
 RETRY_S = 10.0
 """The time after which an edit is tried again that the machine could not render, or that waits for certificates."""
@@ -193,7 +185,7 @@ class _Read:
 
 
 class Edits:
-    """Reads the files once they are whole, and keeps the rollout up to date."""
+    """Reads the files once an edit is complete, and keeps the rollout up to date."""
 
     def __init__(  # noqa: PLR0913, PLR0917  each is a collaborator
         self,
@@ -208,7 +200,7 @@ class Edits:
     ) -> None:
         """Start with the template `text` as the known one.
 
-        `follow` is called with the files to watch. `combine` makes a blueprint, or raises `TemplateError`. `admit`
+        `follow` is called with the files to watch. `combine` makes a revision, or raises `TemplateError`. `admit`
         gets the edited and the current settings, and returns those to apply, or raises `SettingsError`. `vet` raises
         `TemplateError` for server lines that HAProxy would refuse.
         """
@@ -234,15 +226,14 @@ class Edits:
 
     @property
     def are_under_way(self) -> bool:
-        """True while the files have changed or must be read, and the loop has not taken the result yet.
+        """True from a change of the files until the loop has taken the result.
 
-        It is False while files do not answer, so that no caller waits for them.
+        False while the file system hangs, so that no caller waits for it.
         """
         is_reading = self._settling.is_under_way or self._is_trying
         return self._found is not None or (is_reading and not self._hangs)
 
     def note(self, path: Path, change: FileChange) -> None:
-        """Note a change of one of the files."""
         self._settling.note(path, change, self._clock())
         self._noted.set()
 
@@ -252,7 +243,7 @@ class Edits:
             self.note(path, FileChange.TOUCHED)
 
     def read_anyway(self) -> None:
-        """Have the files read, and retry rejected and failed edits: what they lacked may exist now."""
+        """Force a read, and retry rejected and failed edits: what they lacked may exist now."""
         self.rollout.retry()
         for path in self._files:
             self.note(path, FileChange.ASKED)
@@ -301,7 +292,7 @@ class Edits:
         return True
 
     def note_verdict(self) -> None:
-        """Log once that an edit is in force, or was undone, after an edit was rejected."""
+        """Log once that a rejected edit has been corrected or undone."""
         now = self._clock()
         if self.rollout.error:
             if self._rejected_since is None:
@@ -311,7 +302,6 @@ class Edits:
             self._rejected_since = None
 
     async def _wait(self) -> None:
-        """Wait for a change of a file, or until the next examination of the files is due."""
         now, due_at = self._clock(), self._settling.due_at
         look_at = next_time(now, LOOK_EVERY_S)
         if due_at is not None and not self._hangs:
@@ -340,7 +330,7 @@ class Edits:
             self._is_trying = False
 
     async def _note_unseen_changes(self) -> None:
-        """Examine the files: links, mounts and full queues can hide an edit from the watcher."""
+        """Poll the files: links, mounts and full queues can hide an edit from the watcher."""
         known = dict(self._settling.known)
         stamps = await self._reader.run(lambda: {path: stamp_of(path) for path in known})
         for path, stamp in stamps.items():
@@ -360,22 +350,22 @@ class Edits:
             settings = await self._admitted(settings, newest.settings)
             if (settings, template) == (newest.settings, newest.template):
                 return newest  # as at each start, which reads the files twice
-            blueprint = await self._combine(settings, template)
+            revision = await self._combine(settings, template)
             if (
                 self._vet
                 and template != newest.template
-                and not blueprint.broken_rules
-                and self._lacks_members(blueprint)
+                and not revision.broken_rules
+                and self._lacks_members(revision)
             ):
-                await self._vet(blueprint)
+                await self._vet(revision)
         except (SettingsError, TemplateError) as error:
             if isinstance(error, RenderFailed):
                 self._retry_at = self._clock() + RETRY_S
             return error
-        return blueprint
+        return revision
 
-    def _lacks_members(self, blueprint: ConfigRevision) -> bool:
-        return len(matching_members(self._table.entries, blueprint.ports.matching)) < len(blueprint.services)
+    def _lacks_members(self, revision: ConfigRevision) -> bool:
+        return len(matching_members(self._table.entries, revision.ports.matching)) < len(revision.services)
 
     async def _admitted(self, edited: Settings, current: Settings) -> Settings:
         admitted = None
@@ -387,7 +377,7 @@ class Edits:
                 self._retry_at = self._clock() + RETRY_S
 
     def _hang_error(self, error: Exception) -> TemplateError | None:
-        """Return an error that the files do not answer; None if it was returned before."""
+        """Return the error for a file system that hangs, once."""
         if self._hangs:
             return None
         self._hangs = True
@@ -413,21 +403,21 @@ class Edits:
                 self._settling.note(path, FileChange.TOUCHED, now)
         return self._settling.is_under_way
 
-    def _propose(self, blueprint: ConfigRevision) -> None:
+    def _propose(self, revision: ConfigRevision) -> None:
         newest, in_force = self.rollout.newest, self.rollout.last_good_or_candidate
         log.info(
             "config.candidate_loaded",
-            settings=list(changed_keys(newest.settings, blueprint.settings)),
-            template=blueprint.template != newest.template,
+            settings=list(changed_keys(newest.settings, revision.settings)),
+            template=revision.template != newest.template,
         )
-        if removed := removed_services(in_force.settings, blueprint.settings):
+        if removed := removed_services(in_force.settings, revision.settings):
             log.warning(
                 "config.service_removed",
                 services=list(removed),
                 effect="requests for their hosts go to the first HTTP service, TCP ports are closed, "
                 "once the edit is in force",
             )
-        self.rollout.propose(blueprint)
+        self.rollout.propose(revision)
 
     def _refuse(self, error: str, effect: str) -> None:
         if self.rollout.error != error:

@@ -1,4 +1,15 @@
-"""The files that an operator edits, and when an edit of them is complete."""
+"""Reads the files that an operator edits, and decides when an edit of them is complete.
+
+The debounce (`Settling`) is pure:
+
+- A file that was renamed into place is complete at once.
+- A file that was written in place is complete when its writer has closed it and it is unchanged for `QUIET_S`. A writer
+  that keeps it open gets `OPEN_QUIET_S` after its last write.
+- A change without an event (behind a link, on a network mount) has no close, and waits `UNSEEN_QUIET_S`.
+- An absent, empty or unreadable file waits `ABSENT_QUIET_S`: tools that remove and create a file need a moment.
+- All changed files must be complete, so that settings and template that are edited together are read together.
+- An edit is read at the latest `MAX_WAIT_S` after its first change, complete or not.
+"""
 
 from __future__ import annotations
 
@@ -17,21 +28,6 @@ from rosterd.settings import Settings, load, old_names
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import read_regular, read_text, stamp_of
 
-# The debounce of edits: an edit is complete when its files stay unchanged and no known writer has one of them open.
-#
-# Pure. The watcher reports changes, the caller reports the state of the files; time is an argument. Rules:
-#
-# - A file that was moved into place is complete at once: a rename installs a finished file.
-# - A file that was written in place is complete when its writer has closed it and two states, `QUIET_S` apart, are
-# equal.
-#   Between a write and the close, the debounce waits for the writer, for `OPEN_QUIET_S` after its last write.
-# - A change without an event (behind a link, on a mount without events) has no close: the state must stay equal for
-#   `UNSEEN_QUIET_S`.
-# - A file without content (absent, empty, unreadable) must stay so for `ABSENT_QUIET_S`: tools that remove and create a
-#   file, or truncate and fill it, need a moment.
-# - All changed files must be complete, so that settings and template that are edited together are read together.
-# - An edit is read at the latest `MAX_WAIT_S` after its first change, complete or not.
-
 QUIET_S = 0.1
 UNSEEN_QUIET_S = 1.0
 ABSENT_QUIET_S = 1.0
@@ -40,8 +36,6 @@ MAX_WAIT_S = 30.0
 
 
 class FileChange(Enum):
-    """A change of a file."""
-
     CREATED = "created"
     """The file was created by a writer, or moved here from another directory."""
     WRITTEN = "written"
@@ -76,11 +70,11 @@ FileStates = Mapping[Path, FileState]
 
 _QUIET_S = {FileChange.REPLACED: 0.0, FileChange.UNSEEN: UNSEEN_QUIET_S}
 _WEAK = frozenset({FileChange.TOUCHED, FileChange.UNSEEN, FileChange.ASKED})
-"""Changes without information about a writer: they do not replace an earlier change of a writer."""
+"""Changes that say nothing of a writer, and so do not replace an earlier change that does."""
 
 
 @dataclass(slots=True)
-class _Unsettled:
+class _PendingFile:
     """A changed file that is not complete yet."""
 
     since: float
@@ -111,7 +105,7 @@ class Settling:
 
     known: FileStates
     """The state of the files when they were last read."""
-    _files: dict[Path, _Unsettled] = field(default_factory=dict)
+    _files: dict[Path, _PendingFile] = field(default_factory=dict)
 
     @property
     def is_under_way(self) -> bool:
@@ -124,10 +118,9 @@ class Settling:
         return max((file.due_at for file in self._files.values()), default=None)
 
     def note(self, path: Path, change: FileChange, now: float) -> None:
-        """Note a change of a file."""
         file = self._files.get(path)
         if file is None:
-            self._files[path] = _Unsettled(now, now, change)
+            self._files[path] = _PendingFile(now, now, change)
             return
         file.changed_at = now
         file.look = None
@@ -152,14 +145,9 @@ class Settling:
         return True
 
 
-# The files that an operator edits: settings, template, and what the template includes.
-#
-# An adapter: it reads files when its callers ask for it.
-
-
 @dataclass(frozen=True, slots=True)
 class TemplateFiles:
-    """The contents of a template that were read, and all files that it needs, whether or not they exist."""
+    """A template as it was read. `files` are those to watch, whether or not they exist."""
 
     path: Path
     source: str
@@ -193,7 +181,6 @@ class Sources:
         return load(self.settings_file)
 
     def old_names(self, text: TemplateFiles) -> list[compat.OldName]:
-        """Return the deprecated names in the settings and in a template."""
         files = {str(text.path): text.source} | {part.label: part.source for part in text.parts}
         in_template = (name for label, source in files.items() for name in compat.old_names_in_template(source, label))
         return [*old_names(self.settings_file), *in_template]
@@ -233,7 +220,7 @@ class Sources:
         return TemplateFiles(path, source, why, tuple(parts.values()), absent, files)
 
     def _remedy(self) -> str:
-        """Return what helps if the template cannot be read: without a settings file, that is what is missing."""
+        """Say where the path comes from; the real mistake may be a missing settings file."""
         named = "it is named by proxy.template_file"
         if self.settings_file is not None:
             return named
@@ -260,7 +247,7 @@ def _included_names(source: str, label: str) -> tuple[str, ...]:
 
 
 def load_within(settings_file: Path | None) -> Settings:
-    """Read the settings. Raises `SettingsError` with all mistakes in them, or if the file does not answer."""
+    """Read the settings with a deadline. Raises `SettingsError`."""
     try:
         return read_within(partial(load, settings_file))
     except FilesHang as error:
@@ -268,7 +255,7 @@ def load_within(settings_file: Path | None) -> Settings:
 
 
 def template_within(sources: Sources) -> TemplateFiles:
-    """Read the template and the files that it includes. Raises `TemplateError` if they do not answer."""
+    """Read the template and its included files with a deadline. Raises `TemplateError`."""
     try:
         return read_within(sources.template_files)
     except FilesHang as error:

@@ -1,4 +1,7 @@
-"""The state directory's format version, the last good template, and the template that the daemon starts with."""
+"""The last good template in the state directory, and the template that the daemon starts with.
+
+Earlier releases read the directory after a rollback. A file that is newer or damaged is reported and never replaced.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +26,6 @@ from rosterd.system.files import PRIVATE, read_regular, replace_file
 
 log = structlog.get_logger(__name__)
 
-# The state directory's format version, and the last good template, kept there for a start with a broken one.
-#
-# Earlier releases read both after a rollback. A file that is newer or damaged is reported and never replaced.
-
 GOOD_TEMPLATE = "last-good.cfg.j2"
 
 _BUNDLE = "rosterd template with its included files"
@@ -50,14 +49,14 @@ def check_state_dir(state_dir: Path) -> None:
 
 
 class GoodTemplate:
-    """The last template that HAProxy was proven to run, kept in the state directory.
+    """The last template that HAProxy was proven to run, for a start while the template file is broken.
 
-    A daemon that starts while the template file is broken uses it. The copy has the included files as well, because a
-    later mistake may be in one of them.
+    The copy has the included files and the shipped template as well: a later mistake, or an upgrade that
+    conflicts
+    with the user's lines, may be in one of them.
     """
 
     def __init__(self, state_dir: Path) -> None:
-        """Name the file; it is not read yet."""
         self._path = state_dir / GOOD_TEMPLATE
         self._kept: Template | None = None
         self._error = ""
@@ -135,14 +134,14 @@ async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Rende
         return Rollout(await renderer.revision(settings, text.template()), None)
     good = await _last_good(settings, kept, renderer)
     try:
-        blueprint = await renderer.revision(settings, text.template())
+        revision = await renderer.revision(settings, text.template())
         if good is not None:
-            blueprint.check_rules()
+            revision.check_rules()
     except TemplateError:
         if good is None:
             raise
         return Rollout(good, None)
-    return Rollout(blueprint, good)
+    return Rollout(revision, good)
 
 
 async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:

@@ -1,4 +1,8 @@
-"""The rendering process as its parent sees it, and the protocol between the two."""
+"""The rendering process as its parent sees it, and the protocol between the two.
+
+The process takes a moment to start, so a program starts it before loading its other modules; this one imports little.
+The process inherits one socket. It finds modules on its parent's path, never in the current directory.
+"""
 
 from __future__ import annotations
 
@@ -20,21 +24,11 @@ TEXTS, MISTAKE = b"T", b"M"
 
 
 def max_cpu_s(variables: Iterable[Variables]) -> float:
-    """Return how much processor time a request with these variables may take."""
     return CPU_S + CPU_PER_SERVICE_S * sum(len(each.services) for each in variables)
 
 
-# The process that renders templates, as its parent sees it.
-#
-# It takes a moment to start. So a program starts it first and then loads its own modules; this one is loaded fast.
-# Rules:
-#
-# - The process is started before the first request.
-# - The process inherits one socket and no other descriptor. It finds Python modules on its parent's path; the current
-#   directory is not searched.
-
 END_WITHIN_S = 1.0
-"""The maximum wait for a killed process. Usually it ends at once; the kernel cannot end some processes."""
+"""The maximum wait for a killed process, which may be stuck in the kernel."""
 
 _INHERITED = ("LD_LIBRARY_PATH", "LANG", "LC_ALL")
 
@@ -43,7 +37,6 @@ class RenderChild:
     """The process, and the socket to it."""
 
     def __init__(self) -> None:
-        """Start the process."""
         self.socket: socket.socket | None = None
         """None if the process is not running."""
         self.start_error = ""
@@ -51,7 +44,7 @@ class RenderChild:
         self.start()
 
     def start(self) -> None:
-        """Start the process, without a wait for the end of its start; `start_error` says why that failed."""
+        """Start the process without waiting for it; `start_error` says why that failed."""
         try:
             ours, theirs = socket.socketpair()
         except OSError as error:  # no descriptor is left: the next request tries again

@@ -66,7 +66,6 @@ def _response(
 
 
 def main() -> None:
-    """Set the limits of this process, then serve."""
     with contextlib.suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text("1000", encoding="ascii")
     with contextlib.suppress(ValueError):  # the inherited limit is lower already

@@ -1,4 +1,12 @@
-"""Renders in a separate process, with a deadline: the whole template, or only the changed server lines."""
+"""Renders a revision with its servers, in the rendering process. The result is always exactly the template's output.
+
+There are two paths. Of a separable template (`server_loops`), the frame around the server lines is rendered when a
+service gets its first server, loses its last one, or gets another check interval, and each line when its server
+changes. Any other template is rendered whole for each change.
+
+A process that dies during a request is replaced and the request repeated once, unless the template was the cause. A
+cancelled request kills the process, because its late response would be taken for that of the next request.
+"""
 
 from __future__ import annotations
 
@@ -38,49 +46,39 @@ from rosterd.proxy.config_text.parser import server_options
 from rosterd.settings import Settings
 from rosterd.system.event_loop import apart
 
-# The rendering of templates in a separate process, with a deadline.
-#
-# An adapter around `render_process`, which has the limits of processor time and memory. Rules:
-#
-# - The process lives as long as it answers. One that ends during a request is replaced, and the request is repeated
-# once,
-#   unless the template itself was the reason.
-# - The caller waits without blocking its loop, and for at most `DEADLINE_S`.
-# - A cancelled request ends the process, because its late answer would be read as the answer to the next request.
-
 DEADLINE_S = 30.0
-"""The deadline of one request, for a process that hangs. The limit of processor time is far lower."""
+"""For a process that hangs. The limit of CPU time is far lower."""
 
 MAX_BYTES_OF_CHARACTER = 4
-MAX_MISTAKE = 64 * 1024
+MAX_ERROR = 64 * 1024
 """Maximum characters of an error: it may name a word of the template."""
 
 _CHUNK = 256 * 1024
-_INVALID_ANSWER = "the process that renders has sent an invalid answer"
+_INVALID_RESPONSE = "the process that renders has sent an invalid answer"
 
 
 class Renders(Protocol):
-    """A renderer without a memory of earlier texts."""
+    """A stateless renderer."""
 
-    async def desired(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
+    async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Return the desired state with these servers. Raises `TemplateError` if the template fails with them."""
 
-    async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
-        """Return the configuration that the blueprint's template makes of these variables."""
+    async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
+        """Return the configuration that the revision's template makes of these variables."""
 
-    async def separated(self, blueprint: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
+    async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
         """Return what `server_loops.separated` returns."""
 
 
 class _Ended(Exception):
-    """The process has ended, or its answer is invalid."""
+    """The process has died, or its response is invalid."""
 
 
 class Renderer:
     """Renders templates. It handles one request at a time; a second request waits."""
 
     def __init__(self, child: RenderChild | None = None) -> None:
-        """Use a process that was started earlier, or start one; the end of its start is not waited for."""
+        """Use a process that was started earlier, or start one."""
         self._one_at_a_time = asyncio.Lock()
         self._child = child or RenderChild()
         self._repeatable: tuple[object, ...] = ()
@@ -90,21 +88,18 @@ class Renderer:
         """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
         return ConfigRevision.of(settings, template, await self.texts(template, trial_of(settings), MAX_FRAME))
 
-    async def desired(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
-        """Return the desired state with these servers. Raises `TemplateError` if the template fails with them."""
+    async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         number = sum(len(each.servers) for each in backends)
-        variables = await apart(number, partial(blueprint.variables, backends))
-        (text,) = await self.texts(blueprint.template, [variables])
-        return await apart(number, partial(blueprint.desired, backends, text))
+        variables = await apart(number, partial(revision.variables, backends))
+        (text,) = await self.texts(revision.template, [variables])
+        return await apart(number, partial(revision.desired, backends, text))
 
-    async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
-        """Return the configuration that the blueprint's template makes of these variables."""
-        (text,) = await self.texts(blueprint.template, [variables])
-        return finished(text, blueprint.without_servers.proxy)
+    async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
+        (text,) = await self.texts(revision.template, [variables])
+        return finished(text, revision.without_servers.proxy)
 
-    async def separated(self, blueprint: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
-        """Return what `server_loops.separated` returns."""
-        return Separated(*await self.texts(blueprint.template, [variables], loops=loops))
+    async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
+        return Separated(*await self.texts(revision.template, [variables], loops=loops))
 
     async def texts(
         self,
@@ -113,7 +108,7 @@ class Renderer:
         max_text: int = MAX_TEXT,
         loops: Loops | None = None,
     ) -> tuple[str, ...]:
-        """Return the template's texts. Raises `TemplateError` with the file, and the line of a mistake."""
+        """Render once for each of `variables`. Raises `TemplateError` with the file and the line of a mistake."""
         variables = tuple(variables)
         max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
         count = len(variables) if loops is None else len(Separated._fields)
@@ -172,7 +167,7 @@ class Renderer:
 async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings, template: Template) -> ConfigRevision:
     """Combine the settings and the template of an edit.
 
-    The start of a process takes most of the time of an edit. The template that is in force needs none.
+    Starting a process takes most of the time of an edit, and the applied template needs none.
     """
     if template == rollout.last_good_or_candidate.template:
         return await renderer.revision(settings, template)
@@ -180,16 +175,13 @@ async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings,
 
 
 async def combine_apart(settings: Settings, template: Template) -> ConfigRevision:
-    """Combine settings and template as `Renderer.blueprint` does, in a process of its own that ends afterwards.
-
-    What an edit's template does to that process is no concern of the one that renders what is in force.
-    """
+    """Combine in a temporary process, so that an untried template cannot disturb the one that serves."""
     with contextlib.closing(Renderer()) as renderer:
         return await renderer.revision(settings, template)
 
 
 def _end(code: int | None) -> str:
-    """Return how the process ended, for an error's text."""
+    """Describe an exit code, for an error message."""
     if code is None or code == 0:
         return ""
     if code == -signal.SIGKILL:
@@ -198,13 +190,13 @@ def _end(code: int | None) -> str:
 
 
 async def _exchange(connection: socket.socket, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
-    """Send a request, and return the texts of the answer. Raises `TemplateError` for a mistake."""
+    """Send a request and return the response. Raises `TemplateError` if that is an error."""
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(connection, LENGTH.pack(len(request)) + request)
-    kind, max_bytes = await _read(connection, len(TEXTS)), MAX_BYTES_OF_CHARACTER * max(max_text, MAX_MISTAKE)
+    kind, max_bytes = await _read(connection, len(TEXTS)), MAX_BYTES_OF_CHARACTER * max(max_text, MAX_ERROR)
     expected = count if kind == TEXTS else 1
     if await _read_length(connection, count) != expected:
-        raise _Ended(_INVALID_ANSWER)
+        raise _Ended(_INVALID_RESPONSE)
     texts = [(await _read(connection, await _read_length(connection, max_bytes))).decode() for _ in range(expected)]
     if kind == MISTAKE:
         raise TemplateError(texts[0])
@@ -214,7 +206,7 @@ async def _exchange(connection: socket.socket, request: bytes, count: int, max_t
 async def _read_length(connection: socket.socket, most: int) -> int:
     (length,) = LENGTH.unpack(await _read(connection, LENGTH.size))
     if length > most:
-        raise _Ended(_INVALID_ANSWER)
+        raise _Ended(_INVALID_RESPONSE)
     return int(length)
 
 
@@ -244,41 +236,31 @@ def _pickled(request: object) -> bytes:
     return buffer.getvalue()
 
 
-# Renders only the lines of the servers that have changed. The result is exactly the template's text.
-#
-# There are two paths. Of a separable template (`server_loops`), the frame around the server lines is rendered when a
-# service gets its first server, loses its last one, or gets another check interval, and each line when its server
-# changes. Any other template is rendered whole for each change.
-
 _PLACE = re.compile(rf"(?m)^server {PLACEHOLDER} (\S+)\n")
 
 
 class IncrementalRenderer:
-    """Keeps the last text of one blueprint."""
+    """Keeps the last rendered configuration of one revision."""
 
     def __init__(self, renderer: Renders) -> None:
         self._renderer = renderer
         self._inseparable: ConfigRevision | None = None
         self._last: tuple[_Frame, Desired] | None = None
 
-    async def desired(self, blueprint: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
-        """Return the desired state with these servers. Raises `TemplateError` if the template fails with them."""
-        if blueprint != self._inseparable:
-            self._last = await self._by_lines(blueprint, backends)
+    async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
+        if revision != self._inseparable:
+            self._last = await self._by_lines(revision, backends)
             if self._last is not None:
                 return self._last[1]
-        desired = await self._renderer.desired(blueprint, backends)
-        self._inseparable = blueprint
+        desired = await self._renderer.desired(revision, backends)
+        self._inseparable = revision
         return desired
 
-    async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
-        """Return the configuration that the blueprint's template makes of these variables."""
-        return await self._renderer.configuration(blueprint, variables)
+    async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
+        return await self._renderer.configuration(revision, variables)
 
-    async def _by_lines(
-        self, blueprint: ConfigRevision, backends: tuple[Backend, ...]
-    ) -> tuple[_Frame, Desired] | None:
-        frame, last = self._last if self._last and self._last[0].is_of(blueprint) else (None, None)
+    async def _by_lines(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> tuple[_Frame, Desired] | None:
+        frame, last = self._last if self._last and self._last[0].is_of(revision) else (None, None)
         pairs = [each for each in zip(last.backends, backends, strict=True) if each[0] is not each[1]] if last else []
         if last is None or any(_shape(old) != _shape(new) for old, new in pairs):
             frame, last, pairs = None, None, [(Backend(each.service, ()), each) for each in backends]
@@ -288,7 +270,7 @@ class IncrementalRenderer:
         if number or frame is None:
             if frame is None:
                 variables, loops = (
-                    await apart(number, partial(blueprint.variables, backends)),
+                    await apart(number, partial(revision.variables, backends)),
                     Loops(_nonempty(backends)),
                 )
             else:
@@ -296,11 +278,11 @@ class IncrementalRenderer:
                     frame.variables,
                     Loops(frame.nonempty, await apart(number, partial(frame.views, wanted))),
                 )
-            found = await self._renderer.separated(blueprint, variables, loops)
+            found = await self._renderer.separated(revision, variables, loops)
             lines = [f"{line}\n" for line in found.lines.split("\n")[:-1]]
             if found.obstacle or len(lines) != number:
                 return None
-            frame = frame or _Frame.of(blueprint, backends, found.frame)
+            frame = frame or _Frame.of(revision, backends, found.frame)
         if frame is None:
             return None
         return frame, await apart(number, partial(frame.desired, last, backends, changes, lines))
@@ -334,9 +316,9 @@ class _Change:
 
 @dataclass(frozen=True, slots=True)
 class _Frame:
-    """A text with a placeholder for the lines of each service that has servers, and what it was rendered for."""
+    """A configuration with a placeholder for the lines of each nonempty service, and what it was rendered for."""
 
-    blueprint: ConfigRevision
+    revision: ConfigRevision
     contents: ParsedConfig
     without_lines: ServerText
     variables: Variables
@@ -348,10 +330,10 @@ class _Frame:
     """The `default-server` options at each placeholder."""
 
     @classmethod
-    def of(cls, blueprint: ConfigRevision, backends: tuple[Backend, ...], text: str) -> _Frame | None:
+    def of(cls, revision: ConfigRevision, backends: tuple[Backend, ...], text: str) -> _Frame | None:
         """Return None unless each placeholder is a line in the section of its service."""
         stand_in = (replace(SAMPLES[0], name=PLACEHOLDER),)
-        whole = blueprint.desired(tuple(replace(each, servers=each.servers and stand_in) for each in backends), text)
+        whole = revision.desired(tuple(replace(each, servers=each.servers and stand_in) for each in backends), text)
         parts = _PLACE.split(whole.text)
         if (
             whole.contents is None
@@ -360,20 +342,20 @@ class _Frame:
         ):
             return None
         without_lines = ServerText(tuple(parts[::2]), dict.fromkeys(parts[1::2], ()))
-        variables = blueprint.variables(replace(each, servers=()) for each in backends)
+        variables = revision.variables(replace(each, servers=()) for each in backends)
         contents = replace(whole.contents, options={})
         defaults = {service: options for (service, _), options in whole.contents.options.items()}
-        services = {each.name: each for each in blueprint.without_servers.services}
-        return cls(blueprint, contents, without_lines, variables, services, _nonempty(backends), defaults)
+        services = {each.name: each for each in revision.without_servers.services}
+        return cls(revision, contents, without_lines, variables, services, _nonempty(backends), defaults)
 
     def views(self, backends: Sequence[Backend]) -> tuple[ServiceView, ...]:
         """Return these services as the template sees them."""
         some = tuple(self.services[each.service] for each in backends)
         return with_servers(replace(self.variables, services=some), backends).services
 
-    def is_of(self, blueprint: ConfigRevision) -> bool:
-        is_same = self.blueprint is blueprint or self.blueprint == blueprint
-        return is_same and self.blueprint.balancers == blueprint.balancers
+    def is_of(self, revision: ConfigRevision) -> bool:
+        is_same = self.revision is revision or self.revision == revision
+        return is_same and self.revision.balancers == revision.balancers
 
     def desired(
         self, last: Desired | None, backends: tuple[Backend, ...], changes: Sequence[_Change], lines: Iterable[str]
@@ -381,7 +363,7 @@ class _Frame:
         """Return the state after these changes; `lines` are those of the wanted servers, in their order."""
         text = last.written if last and isinstance(last.written, ServerText) else self.without_lines
         structure, following, fresh = self.contents.structure, dict(text.lines), dict[str, dict[str, str]]()
-        rest = (line.replace(self.blueprint.structure, structure) for line in lines)
+        rest = (line.replace(self.revision.structure, structure) for line in lines)
         for change in changes:
             if (service := change.new.service) in following:
                 fresh[service] = {server.name: next(rest) for server in change.wanted.servers}
