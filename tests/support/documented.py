@@ -45,7 +45,7 @@ _PORTED: Final = ("database", "redis", "apiserver", "edge")
 _LOCKED: Final = (
     "pip install --require-hashes --only-binary :all: -r requirements/balancer.lock -r requirements/build.lock"
 )
-_EXAMPLES: Final = ("web", "hosts", "canary", "blue-green", "sticky", "tls", "tcp", "cookies", "lab", *_PORTED)
+_EXAMPLES: Final = ("web", "hosts", "canary", "sticky", "tls", "tcp", "lab", *_PORTED)
 
 FLOWS: Final[Mapping[str, Flow]] = {
     "start": Flow(Start.NOTHING, ("docs/start.md",)),

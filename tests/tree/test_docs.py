@@ -139,10 +139,10 @@ def test_upgrade_page_lists_the_old_names() -> None:
 def test_template_variables_are_complete() -> None:
     """The template guide lists exactly the fields of a service, its check and a server."""
     page = docs("template.md")
-    of_service = {spans(row["service"])[0]: row["content"] for row in page.rows("service")}
+    of_service = {name: row["content"] for row in page.rows("service") for name in spans(row["service"])}
     assert set(of_service) == {field.name for field in dataclasses.fields(ServiceView)}
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
-    of_server = {spans(row["server"])[0] for row in page.rows("server")}
+    of_server = {name for row in page.rows("server") for name in spans(row["server"])}
     assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint"}
 
 
