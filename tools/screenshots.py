@@ -1,12 +1,12 @@
-"""Takes the pictures that the documentation shows, of the page, `rosterd top` and the demo's end.
+"""Takes the pictures of the documentation, from real Serf agents, HAProxy, web servers and a browser.
 
-`python -m tools.screenshots` does it. The pictures show real programs: the demo, and a balancer with three web nodes
-under load in a browser and a terminal.
+`python -m tools.screenshots [SCENE ...]` takes those of all scenes, or of the named ones.
 """
 
 from __future__ import annotations
 
 import io
+import math
 import os
 import re
 import subprocess
@@ -14,7 +14,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -23,95 +23,69 @@ from rich.console import Console
 from rich.text import Text
 
 from rosterd.cli.queries import AdminAddress
-from rosterd.cli.top import refresh, text_of
-from rosterd.cli.top_layout import LastAnswer, picture
-from tests.bench.children import Traffic
-from tests.bench.played_cluster import played_cluster
+from rosterd.cli.top import LastAnswer, picture, refresh, text_of
 from tests.page.browser import Browser, Look, browser
-from tests.support.balancer import Balancer, WebNode
+from tests.support.balancer import Balancer
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
-DESK = Look(width=1100, height=1240)
-PHONE = Look(width=360, height=760, scale=2)
-RATE = 200.0
-SLOW_REQUESTS = 7
+DESK = Look(width=1200, height=900, still=True)
+PHONE = Look(width=360, height=760, scale=2, still=True)
 WIDE = 130
-"""The columns of a terminal that fits whole sentences."""
-
-MANY = 200
 HISTORY_S = 240
-"""The load runs this long before the first picture, so that the page has a history to show."""
+"""The load runs this long before the first picture, so that the charts have something to show."""
+
+SERVICES = {
+    "shop": (3, {"hosts": ["shop.example.com"]}),
+    "api": (3, {"hosts": ["shop.example.com"], "paths": ["/wait"]}),
+    "blog": (2, {"hosts": ["blog.example.com"]}),
+    "docs": (2, {"hosts": ["docs.example.com"]}),
+    "auth": (2, {"hosts": ["auth.example.com"]}),
+    "admin": (1, {"hosts": ["admin.example.com"]}),
+}
+"""The number of servers and the routes of each service."""
 
 
 @contextmanager
-def busy_balancer(directory: Path) -> Iterator[tuple[Balancer, list[WebNode]]]:
-    """Run a balancer with three web nodes, one with less weight, under many fast requests and some slow ones."""
-    with Balancer(directory) as balancer:
+def running(services: Sequence[dict[str, object]] = ()) -> Iterator[Balancer]:
+    with (
+        tempfile.TemporaryDirectory(prefix="shots-") as directory,
+        Balancer(Path(directory), {"services": list(services)} if services else None) as balancer,
+    ):
         balancer.start()
-        webs = [balancer.add_web(name=f"web{number}") for number in (1, 2, 3)]
-        balancer.wait_served(*webs)
-        webs[1].agent.set_tags(weight="25")
-        balancer.until(lambda: balancer.daemon.server("web2")["weight"] == 25, "the weight")
-        with slow_requests(balancer):
-            pass_time(balancer, webs[2])
-            with balancer.load(RATE):
-                yield balancer, webs
+        yield balancer
 
 
 @contextmanager
-def slow_requests(balancer: Balancer) -> Iterator[None]:
-    """Keep some slow requests in flight."""
-    enough = threading.Event()
+def clients(balancer: Balancer, targets: Iterable[tuple[str, str, float]]) -> Iterator[None]:
+    """Send requests to each (host, path) at a rate that varies around the given one."""
+    stop, end = threading.Event(), time.monotonic() + 5 * HISTORY_S
 
-    def ask() -> None:
-        while not enough.is_set():
+    def send(host: str, path: str, rate: float) -> None:
+        while time.monotonic() < end and not stop.wait((1.3 + math.sin(time.monotonic() / 30 + rate)) / rate):
             with suppress(OSError):  # its server has crashed for the picture
-                balancer.get(path="/wait/1")
+                balancer.get(host, path)
 
-    threads = [threading.Thread(target=ask) for _ in range(SLOW_REQUESTS)]
+    threads = [threading.Thread(target=send, args=target) for target in targets]
     for thread in threads:
         thread.start()
     try:
         yield
     finally:
-        enough.set()
+        stop.set()
         for thread in threads:
             thread.join()
 
 
-def pass_time(balancer: Balancer, web: WebNode) -> None:
-    """Run the load for some minutes, during which a server is drained for a while and the template is edited."""
-    edited = f"{balancer.template.read_text(encoding='utf-8')}\ncache small\n    total-max-size 4\n"
-    changes: tuple[Callable[[], object], ...] = (
-        lambda: web.agent.set_tags(state="drain"),
-        lambda: web.agent.set_tags(state="ready"),
-        lambda: balancer.edit_template(edited),
-    )
-    for change in changes:
-        with balancer.load(RATE):  # each ends by itself after a short time
-            time.sleep(HISTORY_S / len(changes))
-            change()
-
-
-def is_quiet(page: Browser) -> bool:
-    """Return True if all servers are up and get requests."""
-    head = page.text("#services .head")
-    rate = re.search(r"(\d+)/s", head)
-    return "3 of 3 servers up" in head and rate is not None and int(rate[1]) > 0.9 * RATE
-
-
-def shows_guard(page: Browser) -> bool:
-    """Return True if the page shows that the guard is active."""
-    return "guard:" in page.texts("#urgent strong") and page.texts("#notes strong").count("kept:") == 2
-
-
-def take(chromium: Browser, url: str, name: str, look: Look, is_ready: Callable[[Browser], bool]) -> None:
-    """Take a picture as soon as the page shows the expected state."""
-    chromium.look(url, replace(look, still=True))
-    chromium.until(lambda page: page.text("header").endswith(", live") and is_ready(page), name, within=60.0)
-    IMAGES.mkdir(exist_ok=True)
+def take(chromium: Browser, balancer: Balancer, name: str, text: str, look: Look = DESK, opened: str = "") -> None:
+    """Take a picture as soon as the page has the text; `opened` is a service to click on."""
+    host, port = balancer.daemon.admin
+    chromium.look(f"http://{host}:{port}/", look)
+    chromium.until(lambda page: page.text("header").endswith(", live") and text in page.text(), name)
+    if opened:
+        chromium.element(f"#service-{opened} summary").click()
     chromium.screenshot(IMAGES / f"{name}.png")
-    sys.stdout.write(f"wrote docs/images/{name}.png\n")
+    chromium.leave()
+    sys.stdout.write(f"wrote {name}.png\n")
 
 
 def take_top(balancer: Balancer) -> None:
@@ -145,29 +119,68 @@ def draw(name: str, title: str, lines: Iterable[Text], columns: int = 80) -> Non
     # The picture does not load a font from the web, because each reader has one with a fixed width.
     own = re.sub(r"@font-face \{.*?\}\s*", "", drawn, flags=re.DOTALL)
     (IMAGES / f"{name}.svg").write_text(own, encoding="utf-8")
-    sys.stdout.write(f"wrote docs/images/{name}.svg\n")
+    sys.stdout.write(f"wrote {name}.svg\n")
 
 
-def take_large(chromium: Browser) -> None:
-    """Take pictures of a large service with a simulated agent: one server is down, and then all are."""
-    with (
-        tempfile.TemporaryDirectory(prefix="shots-") as directory,
-        played_cluster(Path(directory), MANY) as cluster,
-    ):
-        cluster.daemon.start_both()
-        host, port = cluster.daemon.admin
-        url = f"http://{host}:{port}/"
-        with Traffic((cluster.haproxy.address, cluster.haproxy.port), RATE):
+def take_six(chromium: Browser) -> None:
+    """Six services: first all healthy, after a drain and a graceful stop; then one degraded and one down."""
+    services = [{"name": name, "match": {"role": name}, **routes} for name, (_, routes) in SERVICES.items()]
+    targets = [(f"{name}.example.com", "/", 30 / number) for number, name in enumerate(SERVICES, 1) if name != "api"]
+    with running(services) as balancer:
+        names = [(f"{role}{n}", role) for role, (servers, _) in SERVICES.items() for n in range(1, servers + 1)]
+        webs = {name: balancer.add_web(name=name, role=role) for name, role in [*names, ("shop4", "shop")]}
+        steps: tuple[Callable[[], object], ...] = (
+            lambda: webs["shop2"].agent.set_tags(state="drain"),
+            lambda: webs["shop2"].agent.set_tags(state="ready"),
+            lambda: balancer.remove(webs["shop4"]),
+        )
+        with clients(balancer, [*targets, *[("shop.example.com", "/wait/0.04", 12)] * 2]):
+            for step in steps:
+                time.sleep(HISTORY_S / len(steps))
+                step()
+            take(chromium, balancer, "page-dark", "6 healthy", replace(DESK, dark=True), opened="shop")
+            webs["blog2"].server.kill()
+            webs["admin1"].server.kill()
+            time.sleep(HISTORY_S / 8)
+            take(chromium, balancer, "page-light", "1 degraded", opened="blog")
+            take(chromium, balancer, "page-phone", "1 degraded", PHONE)
+            take_top(balancer)
+            take_command("status", balancer, "status", "--unhealthy")
+            take_command("explain", balancer, "explain", "blog2")
+
+
+def take_one(chromium: Browser) -> None:
+    """One service, of which most nodes then crash."""
+    with running() as balancer:
+        webs = [balancer.add_web(name=f"web{number}") for number in (1, 2, 3)]
+        with clients(balancer, [("balancer", "/wait/0.02", 20)] * 3):
+            time.sleep(HISTORY_S / 2)
+            take(chromium, balancer, "page-one", "3/3 up")
+            for web in webs[:2]:
+                web.crash()
+            take(chromium, balancer, "page-guard", "isolation guard:")
+
+
+def take_many(chromium: Browser) -> None:
+    """200 services that share three nodes, one of which then fails."""
+    roles = {120: "solo", 160: "pair"}
+    services: list[dict[str, object]] = [
+        {"name": f"site{n}", "hosts": [f"site{n}.example.com"], "match": {roles.get(n, "all"): "yes"}}
+        for n in range(200)
+    ]
+    with running(services) as balancer:
+        balancer.add_web(name="web1", all="yes", pair="yes")
+        balancer.add_web(name="web2", all="yes")
+        fails = balancer.add_web(name="web3", solo="yes", pair="yes")
+        with clients(balancer, [(f"site{n}.example.com", "/", 5 + n % 7) for n in (0, 1, 2, 4, 120, 160)]):
             time.sleep(HISTORY_S / 4)
-            cluster.farm.close_site(cluster.addresses[MANY // 2])
-            take(chromium, url, "page-large", DESK, lambda page: f"1 of {MANY} servers down" in page.text("header"))
-            cluster.farm.kill()
-            take(chromium, url, "page-outage", DESK, lambda page: f"0 of {MANY} servers up" in page.text())
-            chromium.leave()
+            fails.server.kill()
+            time.sleep(HISTORY_S / 8)
+            take(chromium, balancer, "page-large", "1 degraded")
 
 
-def take_balancers(chromium: Browser) -> None:
-    """Take the page and the command of two balancers, one of which has a server in manual maintenance."""
+def take_balancers(_: Browser) -> None:
+    """Two balancers, one of which has a server in manual maintenance."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shots-")))
         balancers = []
@@ -185,36 +198,22 @@ def take_balancers(chromium: Browser) -> None:
         two.haproxy.ask("set server nodes/web2 state maint")
         one.daemon.wait_event("servers.changed")
         one.until(lambda: one.daemon.command("balancers").returncode == 1, "the difference")
-        host, port = one.daemon.admin
-        url = f"http://{host}:{port}/"
-        take(chromium, url, "page-balancers", replace(DESK, height=900), lambda page: "lb2 serves" in page.text())
         take_command("balancers", one, "balancers")
-        chromium.leave()
+
+
+SCENES: dict[str, Callable[[Browser], None]] = {
+    "demo": lambda _: take_demo(),
+    "six": take_six,
+    "one": take_one,
+    "many": take_many,
+    "balancers": take_balancers,
+}
 
 
 def main() -> None:
-    """Take all pictures."""
-    take_demo()
     with browser() as chromium:
-        take_large(chromium)
-        take_balancers(chromium)
-        with tempfile.TemporaryDirectory(prefix="shots-") as directory, busy_balancer(Path(directory)) as busy:
-            balancer, webs = busy
-            host, port = balancer.daemon.admin
-            url = f"http://{host}:{port}/"
-            take(chromium, url, "page-light", DESK, is_quiet)
-            take(chromium, url, "page-dark", replace(DESK, dark=True), is_quiet)
-            take(chromium, url, "page-phone", PHONE, is_quiet)
-            take_top(balancer)
-            for web in webs[:2]:
-                web.crash()
-            take(chromium, url, "page-guard", DESK, shows_guard)
-            chromium.look(f"{url}explain?node={webs[0].name}", replace(DESK, height=520, still=True))
-            chromium.until(lambda page: "no traffic" in page.text("header"), "the explanation")
-            chromium.screenshot(IMAGES / "page-explain.png")
-            take_command("explain", balancer, "explain", webs[0].name)
-            take_command("unhealthy", balancer, "status", "--unhealthy")
-            chromium.leave()
+        for name in sys.argv[1:] or SCENES:
+            SCENES[name](chromium)
 
 
 if __name__ == "__main__":

@@ -109,13 +109,13 @@ class TestInATerminal:
     def test_view_fits_any_size_of_the_window(self, settings: Path) -> None:
         """The view is drawn again at once when the window is resized."""
         with answering(listen(settings), each_status), top(settings, "--interval", "60") as terminal:
-            terminal.until(lambda: has(terminal, "ERR"), "all columns")
+            terminal.until(lambda: has(terminal, "LATENCY"), "all columns")
             for columns, rows in ((40, 10), (12, 3), (200, 60), (80, 24)):
                 frames = terminal.frames
                 terminal.resize(columns, rows)
                 terminal.until(partial(is_drawn, terminal, frames, rows), f"a frame of {rows} lines")
                 assert max(map(len, terminal.screen())) <= columns
-            assert has(terminal, "ERR")
+            assert has(terminal, "LATENCY")
             terminal.press("q")
             assert terminal.exit_code() == 0
 
@@ -170,7 +170,7 @@ class TestInATerminal:
             top(settings, columns=60, environ={"TERM": "dumb"}) as terminal,
         ):
             assert terminal.exit_code() == 0
-            terminal.until(lambda: "unknown kept" in terminal.output, "the frame")
+            terminal.until(lambda: "kept: unseen" in terminal.output, "the frame")
             assert "\x1b" not in terminal.output
             assert max(map(len, terminal.output.splitlines())) <= 60
 
@@ -185,7 +185,7 @@ class TestInAPipe:
         assert (done.returncode, done.stderr) == (0, "")
         assert "\x1b" not in done.stdout
         assert done.stdout.count("rosterd") == 1
-        assert "down kept" in done.stdout or "unknown kept" in done.stdout
+        assert "kept: quarantined" in done.stdout
 
     def test_frames_are_separated_by_a_blank_line(self, settings: Path) -> None:
         """The option `-n` sets their number."""
@@ -213,7 +213,7 @@ class TestInAPipe:
             first = process.stdout.readline()
         rest, stderr = process.communicate(timeout=60)
         assert "16:" in first or "UTC" in first
-        assert "This is how it was at" in rest
+        assert "Showing data from" in rest
         assert (process.returncode, stderr.startswith(f"rosterd: {NO_DAEMON}")) == (7, True)
 
     @pytest.mark.parametrize("arguments", [["--interval", "0"], ["-n", "0"], ["-n", "x"]])
@@ -248,14 +248,17 @@ def test_view_shows_joins_traffic_and_crashes_of_a_running_daemon(tmp_path: Path
             rows=24,
             environ={},
         ) as terminal:
-            terminal.until(lambda: has(terminal, "0 of 0 servers up"), "the empty service")
+            terminal.until(lambda: has(terminal, "down 0/0"), "the empty service")
             web = balancer.add_web(name="web-top")
-            terminal.until(lambda: has(terminal, "member.joined web-top"), "the join among the changes")
-            terminal.until(lambda: has(terminal, "1 of 1 server up"), "the server")
+            terminal.until(lambda: has(terminal, "web-top joined"), "the join among the changes")
+            terminal.until(lambda: has(terminal, "healthy 1/1"), "the server")
             balancer.wait_served(web)
             waiting = threading.Thread(target=balancer.get, kwargs={"path": "/wait/10"})
             waiting.start()
-            terminal.until(lambda: has(terminal, "1 of 1 server up, 1 session,"), "the running request")
+            terminal.until(
+                lambda: any(" healthy 1/1 1 " in " ".join(line.split()) for line in terminal.screen()),
+                "the running request",
+            )
             waiting.join()
             web.server.kill()
             terminal.until(lambda: has(terminal, "not serving"), "the failed service")

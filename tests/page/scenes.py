@@ -112,7 +112,7 @@ def event(number: int, name: str, *, trace: str = "", level: str = "info", **fie
 
 def joined(number: int, member: str, trace: str = "") -> Json:
     """Return the event of a member that joins."""
-    return event(number, "member.joined", trace=trace, member=member, node="shop", detail="10.0.0.1 port 3000")
+    return event(number, "member.joined", trace=trace, member=member, node=member, detail="10.0.0.1 port 3000")
 
 
 def changed(number: int, member: str, trace: str = "") -> Json:
@@ -122,6 +122,7 @@ def changed(number: int, member: str, trace: str = "") -> Json:
         "servers.changed",
         trace=trace,
         woken_by=["agent"],
+        changes=[f"nodes/{member} added"],
         members=[f"{member} joined"],
         commands=[f"add server nodes/{member} 10.0.0.1:3000 id 17 weight 100", f"enable health nodes/{member}"],
         actions_total=1,

@@ -32,7 +32,7 @@ def page_of(daemon: Daemon) -> str:
 def test_page_shows_a_new_server_without_loading_again(balancer: Balancer, chromium: Browser) -> None:
     """It shows the server, and then its state; the console has no message."""
     chromium.look(page_of(balancer.daemon))
-    chromium.until(lambda page: "0 of 0 servers up" in page.text("#services"), "the empty service")
+    chromium.until(lambda page: "0/0 up" in page.text("#services"), "the empty service")
     chromium.evaluate("window.isTheSame = true")
     mark = balancer.daemon.mark()
     name = "web-joins"
@@ -43,7 +43,7 @@ def test_page_shows_a_new_server_without_loading_again(balancer: Balancer, chrom
         chromium.until(lambda page: name in page.text("#services"), "the new server")
     finally:
         joining.join()
-    chromium.until(lambda page: "1 of 1 server up" in page.text("#services"), "its first check")
+    chromium.until(lambda page: "1/1 up" in page.text("#services"), "its first check")
     assert "Healthy" in chromium.text("header")
     assert "In sync" in chromium.text("header")
     assert chromium.title.startswith(f"healthy - rosterd {balancer.address}")
@@ -61,15 +61,14 @@ def test_page_shows_the_state_that_a_changed_tag_sets(balancer: Balancer, chromi
     chromium.until(lambda page: "drain" in page.text("#services tbody"), "the drain")
 
 
-def test_page_shows_running_requests_of_servers_and_services(balancer: Balancer, chromium: Browser) -> None:
+def test_page_shows_running_requests_of_servers(balancer: Balancer, chromium: Browser) -> None:
     web = balancer.add_web()
     balancer.wait_served(web)
     chromium.look(page_of(balancer.daemon))
     waiting = threading.Thread(target=balancer.get, kwargs={"path": "/wait/15"})
     waiting.start()
     try:
-        chromium.until(lambda page: "1 session," in page.text("#services .head"), "the running request")
-        assert chromium.texts('#services td[data-label="Sessions"]') == ["1"]
+        chromium.until(lambda page: page.texts('td[data-label="Active now"]') == ["1"], "the running request")
     finally:
         waiting.join()
 
@@ -95,7 +94,7 @@ def test_page_shows_servers_and_details_without_javascript(balancer: Balancer, c
         assert web.name in row
         assert "up" in row
         assert f"{web.address}:{web.server.port}" in row
-        assert "has answered for" in chromium.text("#facts")
+        assert "connected for" in chromium.text("#facts")
 
 
 def test_page_continues_after_a_restart_of_the_daemon(balancer: Balancer, chromium: Browser) -> None:
@@ -105,8 +104,8 @@ def test_page_continues_after_a_restart_of_the_daemon(balancer: Balancer, chromi
     chromium.look(page_of(balancer.daemon))
     chromium.evaluate("window.isTheSame = true")
     assert balancer.daemon.end() == 0
-    chromium.until(lambda page: "does not answer" in page.text("#lost"), "the error on the page")
+    chromium.until(lambda page: "unreachable" in page.text("#lost"), "the error on the page")
     balancer.daemon.start()
     chromium.until(lambda page: page.text("#lost") == "", "the end of the error")
-    chromium.until(lambda page: "1 of 1 server up" in page.text("#services"), "the server")
+    chromium.until(lambda page: "1/1 up" in page.text("#services"), "the server")
     assert chromium.evaluate("return window.isTheSame") is True

@@ -46,33 +46,56 @@ class TestContent:
             service("cache", server("v6", address="2001:db8::1", state="drain", queue=2)),
         )
         chromium.look(stage.url, look)
-        assert chromium.texts("h2")[:2] == ["nodes", "cache"]
-        assert "1 of 2 servers up, 8 sessions, 40/s" in chromium.text("#services .head")
-        rows = [re.split(r"\s+", text) for text in chromium.texts("#services tbody tr")]
-        labels = {"Since", "State", "Weight", "Sessions", "Rate", "/s", "Errors", "●", "▼", "◑"}
-        assert [[word for word in row if word not in labels] for row in rows] == [
-            ["web-2", "10.0.0.2:3000", "down", "L4CON", "2", "h", "100", "7", "40", "3"],
-            ["web-1", "10.0.0.1:3000", "up", "65", "s", "100", "7", "40", "0"],
-            ["v6", "[2001:db8::1]:3000", "drain", "65", "s", "100", "7", "+2", "40", "0"],
+        assert chromium.texts(".service .name b") == ["nodes", "cache"]
+        assert chromium.texts(".chip") == ["web-2", "web-1", "v6"]
+        assert "10.0.0.2" not in chromium.text("#services")
+        for name in ("nodes", "cache"):
+            chromium.element(f"#service-{name} summary").click()
+        assert [" ".join(text.split()) for text in chromium.texts(".servers tbody tr")] == [
+            "web-2 10.0.0.2:3000 down health check failed: L4CON 2 h 100 7 40 3",
+            "web-1 10.0.0.1:3000 up 65 s 100 7 40 0",
+            "v6 [2001:db8::1]:3000 drain 65 s 100 7 +2 40 0",
         ]
+
+    def test_six_services_fit_on_the_first_screen_and_open_to_charts(self, chromium: Browser, stage: Stage) -> None:
+        """A degraded service differs from a dead one in word, sign and background."""
+        ups = {"a": (True, True), "b": (True, False), "c": (False, False), **dict.fromkeys("def", (True, True))}
+        stage.status = quiet(
+            *(service(name, *(server(f"{name}{n}", up=up) for n, up in enumerate(each))) for name, each in ups.items())
+        )
+        stage.traffic = busy_hour(time.monotonic(), *ups)
+        chromium.look(stage.url, Look(javascript=False))
+        assert chromium.evaluate("return document.querySelector('#service-f').getBoundingClientRect().bottom") < 700
+        assert " ".join(chromium.text("#service-a summary").split()).endswith("2/2 up a0 a1 40 0% 12 ms")
+        looks = chromium.evaluate(
+            """return [...document.querySelectorAll(".health .state")].map((state) => [state.textContent,
+                getComputedStyle(state, "::before").content,
+                getComputedStyle(state.closest("summary")).backgroundColor])"""
+        )
+        assert [look[0] for look in looks[:3]] == ["healthy", "degraded", "down"]
+        assert all(degraded != dead for degraded, dead in zip(looks[1], looks[2], strict=True))
+        chromium.element("#service-f summary").click()
+        assert chromium.text("#service-f .y").split() == ["60", "30", "0"]
+        assert chromium.text("#service-f .x").split()[-1] == "now"
 
     @each_look
     def test_all_problems_are_listed_above_the_services(self, chromium: Browser, stage: Stage, look: Look) -> None:
         """Problems of the whole balancer come first, and are in the title too."""
         stage.status = troubled()
         chromium.look(stage.url, look)
-        urgent, notes = (chromium.texts(f"{box} li strong") for box in ("#urgent", "#notes"))
-        assert urgent == ["Serf agent:", "HAProxy:", "guard:", "edit rejected:", "last action failed:"]
-        assert notes == ["open:", "displaced:", "barred:", "damped:", "quarantined:", "down:", "kept:", "manual state:"]
+        urgent, notes = (chromium.texts(f"{box} > div > ul strong") for box in ("#urgent", "#notes"))
+        assert urgent == ["Serf agent:", "HAProxy:", "isolation guard:"]
+        assert notes == ["open gossip:", "down:", "kept:"]
+        chromium.element("#urgent summary").click()
+        assert "apply failed: the disk is full" in chromium.text("#urgent")
         assert "more than half of nodes failed at once" in chromium.text("#urgent")
         assert "Not ready" in chromium.text("header")
-        assert chromium.title.startswith("Serf agent, HAProxy, guard, edit rejected, last action failed - rosterd")
+        assert chromium.title.startswith("Serf agent, HAProxy, isolation guard, edit rejected, apply failed - rosterd")
         page_y = "return arguments[0].getBoundingClientRect().bottom"
         bottoms = [chromium.evaluate(page_y, chromium.element(box)) for box in ("#urgent", "#notes", "#services")]
         assert all(upper < lower for upper, lower in pairwise(bottoms))
 
-    def test_last_changes_are_grouped_by_their_traces(self, chromium: Browser, stage: Stage) -> None:
-        """The newest trace comes first; its events are in the order of their times."""
+    def test_recent_changes_are_sentences_that_open_to_their_commands(self, chromium: Browser, stage: Stage) -> None:
         stage.history = [
             joined(1, "web-1", "ab12.4"),
             changed(2, "web-1", "ab12.4"),
@@ -80,14 +103,9 @@ class TestContent:
         ]
         chromium.look(stage.url)
         newest, older = chromium.texts("#changes ol > li")
-        assert "16:00:03 UTC" in newest
-        assert "guard.engaged 2 of 3 failed, no failed member is removed" in newest
-        assert "ab12.4" in older
-        assert older.index("member.joined web-1 (shop), 10.0.0.1 port 3000") < older.index(
-            "servers.changed web-1 joined, applied in 5 ms, triggered by Serf"
-        )
-        assert "add server" not in older
-        chromium.element("#changes summary").click()
+        assert newest.endswith("16:00:03 isolation guard engaged: 2 of 3 failed")
+        assert older.endswith("16:00:01 web-1 joined")
+        chromium.element("#changes li + li summary").click()
         assert "add server nodes/web-1 10.0.0.1:3000 id 17" in chromium.text("#changes")
 
     def test_details_can_be_opened_without_javascript(self, chromium: Browser, stage: Stage) -> None:
@@ -115,11 +133,10 @@ class TestContent:
         assert first["height"] <= 25  # less would leave too little room to press a name
 
     def test_service_without_servers_is_an_urgent_problem(self, chromium: Browser, stage: Stage) -> None:
-        """The page has the consequence too."""
         stage.status = quiet(service("nodes"))
         chromium.look(stage.url)
-        assert "not serving: nodes has no server that is up" in chromium.text("#urgent")
-        assert "No server: every request fails." in chromium.text("#services")
+        assert "not serving: nodes has no servers" in chromium.text("#urgent")
+        assert chromium.text(".health .state") == "down"
 
     def test_page_limits_the_number_of_servers_and_shows_those_that_are_down(
         self, chromium: Browser, stage: Stage
@@ -171,11 +188,11 @@ class TestHostileText:
         chromium.look(stage.url, look)
         if look.javascript:
             stage.add_event(joined(2, HOSTILE, HOSTILE))
-            chromium.until(lambda page: "member.joined" in page.text("#changes"), "the event")
+            chromium.until(lambda page: "joined" in page.text("#changes"), "the event")
         assert chromium.evaluate("return document.querySelectorAll('img, #page script').length") == 0
-        assert chromium.title.startswith("guard - ")
+        assert chromium.title.startswith("isolation guard - ")
         assert chromium.console_messages() == []
-        for place in ("#urgent", "#notes", "#services .head", "#services tbody th", "#changes"):
+        for place in ("#urgent", "#notes", "#services .name", "#services tbody th", "#changes"):
             assert HOSTILE in chromium.text(place), place
 
     def test_content_security_policy_blocks_injected_content(self, chromium: Browser, stage: Stage) -> None:
@@ -213,7 +230,7 @@ class TestUpdates:
         stage.status = quiet(service("nodes", server("web-1"), server("web-new")))
         stage.add_event(joined(5, "web-new", "ab12.9"))
         chromium.until(lambda page: "web-new" in page.text("#services"), "the new server")
-        assert "ab12.9" in chromium.text("#changes")
+        assert "web-new joined" in chromium.text("#changes")
         assert stage.requests - before <= 2
         assert chromium.evaluate("return window.isTheSame") is True
         assert chromium.console_messages() == []
@@ -239,7 +256,7 @@ class TestUpdates:
         """The daemon limits the number of streams, and a proxy may block them. The header has the polling interval."""
         with staged(Stage(quiet(), sends_events=False)) as stage:
             chromium.look(stage.url)
-            chromium.until(lambda page: "twice a second" in page.text("header"), "the polling interval")
+            chromium.until(lambda page: "polling" in page.text("header"), "the polling interval")
             stage.status = quiet(service("nodes", server("web-new")))
             chromium.until(lambda page: "web-new" in page.text("#services"), "the new server")
             chromium.leave()
@@ -250,7 +267,7 @@ class TestUpdates:
         chromium.until(lambda page: page.text("header").endswith(", live"), "the page to be live")
         stage.delays_listeners = True
         stage.close_streams()
-        chromium.until(lambda page: "twice a second" in page.text("header"), "the polling interval")
+        chromium.until(lambda page: "polling" in page.text("header"), "the polling interval")
         stage.delays_listeners = False
         chromium.until(lambda page: page.text("header").endswith(", live"), "the page to be live again")
 
@@ -260,8 +277,8 @@ class TestUpdates:
         chromium.until(lambda _: stage.listeners, "the page to listen")
         stage.is_away = True
         stage.close_streams()
-        chromium.until(lambda page: "The daemon does not answer" in page.text("#lost"), "the error on the page")
-        assert chromium.title.startswith("Not answering: ")
+        chromium.until(lambda page: "rosterd is unreachable" in page.text("#lost"), "the error on the page")
+        assert chromium.title.startswith("Unreachable: ")
         assert "web-1" in chromium.text("#services")
         assert ("alert", "") in chromium.roles()
         stage.is_away = False
@@ -287,6 +304,17 @@ class TestUpdates:
         order = [name.split()[0] for name in chromium.texts("#services tbody th")]
         assert order == ["web-0", "web-2", "web-3"]
 
+    def test_updates_keep_a_service_closed_until_a_search_opens_it(self, chromium: Browser, stage: Stage) -> None:
+        stage.status = quiet(service("a", server("web-1")), service("b", server("web-2")))
+        chromium.look(stage.url)
+        chromium.element("#find input").click()
+        chromium.press("web-2")
+        chromium.until(lambda page: "10.0.0.1" in page.text("#services"), "the opened service")
+        chromium.element("#service-b summary").click()
+        stage.add_event(joined(5, "web-0"))
+        chromium.until(lambda page: "web-0" in page.text("#changes"), "the update")
+        assert "10.0.0.1" not in chromium.text("#services")
+
     def test_live_regions_change_only_with_the_problems(self, chromium: Browser, stage: Stage) -> None:
         """A screen reader reads each change aloud, so growing ages must not change them."""
         stage.status = troubled()
@@ -307,8 +335,8 @@ class TestUpdates:
             "damped": [{**row, "for_s": 1} for row in older["damped"]],
         }
         stage.add_event(joined(5, "web-0", "ab12.9"))
-        chromium.until(lambda page: "ab12.9" in page.text("#changes"), "the update")
-        chromium.until(lambda page: "has not answered for 17 min" in page.text("#facts"), "the age")
+        chromium.until(lambda page: "web-0 joined" in page.text("#changes"), "the update")
+        chromium.until(lambda page: "unreachable for 17 min" in page.text("#facts"), "the age")
         assert chromium.evaluate("return window.mutations") == 0
         stage.status = quiet()
         stage.add_event(joined(6, "web-0", "ab12.9"))
@@ -346,11 +374,12 @@ class TestAccessibility:
             "quarantined": [{"name": long_name, "reason": long_name}],
         }
         stage.history = [changed(1, long_name, "ab12.5"), joined(2, long_name, "ab12.5")]
+        stage.traffic = busy_hour(time.monotonic(), long_name)
         chromium.look(stage.url, Look(width=width))
         chromium.element("#changes summary").click()
         wide = """
             const most = document.documentElement.clientWidth;
-            return [...document.querySelectorAll("body *")]
+            return [...document.querySelectorAll("body *:not(path)")].filter((each) => each.checkVisibility())
                 .map((each) => [each.tagName, each.textContent.slice(0, 30), each.getBoundingClientRect()])
                 .filter(([, , box]) => box.width && box.right > 0 && (box.right > most + 0.5 || box.left < -0.5))
                 .map(([tag, text, box]) => `${tag} ${text} ${box.left} ${box.right}`);
@@ -386,7 +415,7 @@ class TestAccessibility:
             stage.close_streams()
             chromium.until(lambda page: page.text("#lost"), "the error on the page")
             ratios = [
-                contrast(front, back) for text, front, back in chromium.evaluate(TEXT_COLOURS) if "daemon" in text
+                contrast(front, back) for text, front, back in chromium.evaluate(TEXT_COLOURS) if "unreachable" in text
             ]
             assert ratios
             assert min(ratios) >= 4.5
@@ -403,6 +432,11 @@ class TestAccessibility:
         stage.status = quiet(service("nodes", *(server(f"web-{number}") for number in range(50))))
         chromium.look(stage.url, look)
         found["fifty servers"] = violations(chromium)
+        stage.status = quiet(
+            service("a", server("a1"), server("a2", up=False)), service("b"), service("c", server("c"))
+        )
+        chromium.look(stage.url, look)
+        found["three services"] = violations(chromium)
         assert [line for lines in found.values() for line in lines] == []
 
     def test_each_state_has_a_word_and_a_sign_besides_its_colour(self, chromium: Browser, stage: Stage) -> None:
@@ -411,23 +445,22 @@ class TestAccessibility:
             service("nodes", server("a"), server("b", up=False), server("c", state="maint"), server("d", up=None))
         )
         chromium.look(stage.url)
-        assert chromium.texts(".state") == ["down", "unknown", "maint", "up"]
+        assert chromium.texts(".state") == ["degraded", "down", "unknown", "maint", "up"]
         signs = "return [...document.querySelectorAll('.state')].map((e) => getComputedStyle(e, '::before').content)"
-        assert len(set(chromium.evaluate(signs))) == 4
+        assert len(set(chromium.evaluate(signs))) == 5
 
     def test_page_can_be_used_with_the_keyboard(self, chromium: Browser, stage: Stage) -> None:
         """The first link skips the header, the focus is visible, and Enter opens details."""
         stage.history = [changed(1, "web-1", "ab12.5")]
         chromium.look(stage.url)
         reached = []
-        for _ in range(5):
+        for _ in range(6):
             chromium.press(Keys.TAB)
             focus = "const e = document.activeElement, s = getComputedStyle(e); const box = e.getBoundingClientRect();"
-            reached.append(chromium.evaluate(f"{focus} return e.textContent"))
+            reached.append(chromium.evaluate(f"{focus} return e.textContent.trim().split(' ')[0]"))
             ring = f"{focus} return s.outlineStyle === 'solid' && parseFloat(s.outlineWidth) >= 2 && box.left >= 0"
             assert chromium.evaluate(ring), reached[-1]
-        assert reached == ["Skip to the services", "", "web-1", "web-2", "HAProxy commands"]  # the second is the search
-        chromium.evaluate("document.querySelector('summary').focus()")
+        assert reached == ["Skip", "", "nodes", "web-1", "web-2", "2026-11-25"]  # the second is the search
         chromium.press(Keys.ENTER)
         assert "add server nodes/web-1" in chromium.text("#changes")
 
@@ -447,11 +480,19 @@ class TestAccessibility:
         chromium.look(stage.url, Look(width=width))
         roles = chromium.roles()
         assert {"banner", "main", "contentinfo", "alert", "status"} <= {role for role, _ in roles}
-        assert [name for role, name in roles if role == "region"] == ["Services", "Last changes", "Details"]
+        assert [name for role, name in roles if role == "region"] == ["Services", "Recent changes", "This balancer"]
         (table,) = (name for role, name in roles if role == "table")
-        assert table.startswith("nodes 0 of 3 servers up")
+        assert table == "nodes"
         heads = [name for role, name in roles if role == "columnheader"]
-        assert heads == ["Server", "State", "Since", "Weight", "Sessions", "Rate /s", "Errors"]
+        assert heads == [
+            "Server",
+            "State",
+            "Since",
+            "Weight",
+            "Active now",
+            "Requests/s last second",
+            "Failures since reload",
+        ]
         rows = [name for role, name in roles if role == "rowheader"]
         assert [row.split()[0] for row in rows] == ["web-1", "web-2", "web-9", "web-0"]
         assert len([role for role, _ in roles if role == "cell"]) == 6 * len(rows)
@@ -477,7 +518,7 @@ class TestAccessibility:
         chromium.until(lambda page: "down" in page.text("#services"), "the new state")
         lit = "return [...document.querySelectorAll('tr[data-fresh]')].map((row) => row.dataset.key)"
         assert chromium.evaluate(lit) == ["web-2"]
-        assert "nodes/web-2: L4CON" in chromium.text("[role=status]")
+        assert "nodes/web-2: health check failed: L4CON" in chromium.text("[role=status]")
 
     def test_new_row_is_animated_unless_the_reader_prefers_reduced_motion(
         self, chromium: Browser, stage: Stage

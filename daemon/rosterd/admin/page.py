@@ -1,49 +1,28 @@
-"""The status page at `/`, rendered by the daemon.
+"""The status page at `/`, rendered from the JSON of `/v1/status` and `/v1/events`.
 
-Rules:
-
-- The page is made from the JSON of `/v1/status` and `/v1/events`, in the same words that the commands use.
-- The page is complete without JavaScript. The script only fetches the page again and replaces the parts that differ.
-- The page loads no font, image or script from elsewhere, and its content security policy forbids them. The template
-  escapes all text from the network.
+The page is complete without JavaScript: the script only fetches it again and replaces what differs. It loads nothing
+from other sites, which its content security policy enforces. The template escapes all text.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from rosterd.admin.charts import HEIGHT, Charts, span_of
-from rosterd.admin.cluster_picture import WIDTH, picture
-from rosterd.admin.traffic import SLOT_S, SLOTS
-from rosterd.api import wording as change_lines
-from rosterd.api.certificates import certificates_line
-from rosterd.api.old_workers import old_workers_lines
-from rosterd.api.problems import Trouble, health_of, remedy_for, severity_of, sync_of, troubles_of, unmatched
-from rosterd.api.wording import (
-    BALANCER_TITLES,
-    EVERYTHING,
-    UNKNOWN,
-    UNKNOWN_STATE,
-    Search,
-    ServiceLines,
-    balancer_cells,
-    duration,
-    listed_services,
-    reachability,
-    states_in,
-)
+from rosterd.admin.charts import HEIGHT, SPARK_SLOTS, Charts
+from rosterd.api import problems, wording
+from rosterd.api.changes import changes
+from rosterd.api.wording import EVERYTHING, Json, Search, ServiceLines, service_lines, service_state, states_in
 
 if TYPE_CHECKING:
     import jinja2
-
-Json = Mapping[str, Any]
 
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
@@ -53,32 +32,19 @@ HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Cross-Origin-Opener-Policy": "same-origin",
 }
-"""Headers of every response of this module."""
-
 PAGE_HEADERS = HEADERS | {"Content-Type": "text/html; charset=utf-8", "Cache-Control": "no-store"}
-"""Headers of the page itself."""
 
-MAX_CHANGES = 20
-"""Maximum number of traces that the page shows."""
-
+MAX_CHANGES = 15
 READ_EVENTS = 200
-"""Number of the newest events that are searched for these traces."""
-
-MAX_SERVERS = 300
-"""Maximum number of servers shown of one service; rendering them takes milliseconds, in which the loop is blocked."""
-
-MAX_SERVICES = 30
-"""Maximum number of services listed at once. A thousand of them would make megabytes of HTML, each second anew."""
-
 MAX_SEARCH = 200
-"""Maximum number of characters of a search; the rest is ignored."""
+"""Characters of a search; the rest is ignored."""
 
-MAX_WITHOUT_OVERVIEW = 20
-"""Maximum number of servers without an overview: one small square for each server, above the table."""
+MAX_SERVICES, MAX_SERVERS, MAX_CHARTED = 30, 300, 10
+"""Services on a page, servers of each, and services with charts. They bound the cost; links reach the rest."""
 
 _FOLDER = files("rosterd.admin") / "page"
 _ICONS = ("page.svg", "page-warning.svg", "page-critical.svg")
-"""The icon of the browser tab, by the severity of the status."""
+"""The favicon by severity."""
 
 _STATIC = {
     "page.css": "text/css",
@@ -93,7 +59,7 @@ _SOURCES = {name: (_FOLDER / name).read_text(encoding="utf-8") for name in ("pag
 
 @cache
 def _template(name: str) -> jinja2.Template:
-    """Compile a template for its first visitor: that takes so long that the daemon's start does not wait for it."""
+    """Compile a template on first use, which would otherwise delay the daemon's start."""
     import jinja2  # noqa: PLC0415  as above
 
     environment = jinja2.Environment(
@@ -103,7 +69,6 @@ def _template(name: str) -> jinja2.Template:
 
 
 def search_in(query: Mapping[str, str]) -> Search:
-    """Return the search of a request: its words, the only service that is listed, and where the list begins."""
     start = query.get("from", "")
     return Search(
         words=tuple(query.get("find", "")[:MAX_SEARCH].lower().split()),
@@ -114,14 +79,9 @@ def search_in(query: Mapping[str, str]) -> Search:
 
 @dataclass(frozen=True, slots=True)
 class Beside:
-    """What the page shows beside status and events.
+    """What the page shows beside status and events. `balancers` is `/v1/balancers`, None if this is the only one."""
 
-    `charted` are the charts of services. `drawn` is the status with the servers that the picture of the cluster needs,
-    if that is another one. `balancers` is the answer of `/v1/balancers`, None if there is no other balancer.
-    """
-
-    charted: Sequence[Charts] = ()
-    drawn: Json | None = None
+    charts: Charts = Charts()  # noqa: RUF009  frozen
     balancers: Json | None = None
 
 
@@ -129,140 +89,65 @@ NOTHING_BESIDE = Beside()
 
 
 def render(
-    status: Json,
-    events: Iterable[Json],
-    now: datetime,
-    beside: Beside = NOTHING_BESIDE,
-    search: Search = EVERYTHING,
+    status: Json, events: Iterable[Json], now: datetime, beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
 ) -> str:
-    """Return the HTML of the page; `search` says which servers are listed."""
-    troubles, charted = troubles_of(status), beside.charted
+    troubles, health = problems.troubles_of(status), problems.health_of(status)
+    urgent = [trouble for trouble in troubles if trouble.urgent]
     services, more_services = _listed(status, search)
-    span = span_of(charted)
-    at = now.strftime("%Y-%m-%dT%H:%M:%SZ")
-
-    def when(time: str) -> str:
-        """Return the time of day, with the date if it is not the date of `now`."""
-        return f"{time[11:19]} UTC" if time[:10] == at[:10] else f"{time[:10]} {time[11:19]} UTC"
-
+    headline = ", ".join(dict.fromkeys(trouble.kind for trouble in urgent)) or health.text
     return _template("page.html").render(
         status=status,
-        title=_title(status, troubles),
-        icon=_ICONS[severity_of(status)],
-        verdicts=(health_of(status), sync_of(status)),
-        at=at,
-        when=when,
-        urgent=[trouble for trouble in troubles if trouble.urgent],
+        title=f"{headline} - rosterd {status['agent'].get('address') or ''}".strip(),
+        icon=_ICONS[problems.severity_of(status)],
+        verdicts=(health, problems.sync_of(status)),
+        at=now.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        urgent=urgent,
         notes=[trouble for trouble in troubles if not trouble.urgent],
-        remedy_for=remedy_for,
-        cluster=picture(beside.drawn or status),
-        cluster_width=WIDTH,
+        remedy_for=problems.remedy_for,
         services=services,
+        service_states=Counter(map(service_state, wording.worst_first(status["services"]))),
         more_services=more_services,
-        services_shown=MAX_SERVICES,
+        servers=sum(states_in(service).total() for service in status["services"]),
         search=search,
-        servers_shown=MAX_SERVERS,
-        servers=sum(sum(states_in(service).values()) for service in status["services"]),
-        charts=charted,
-        chart_box=f"{SLOTS - span} 0 {span} {HEIGHT}",
-        chart_height=HEIGHT,
-        charted_minutes=span * SLOT_S // 60,
-        max_without_overview=MAX_WITHOUT_OVERVIEW,
-        changes=change_lines.changes(events, MAX_CHANGES),
+        limits={"services": MAX_SERVICES, "servers": MAX_SERVERS, "charted": MAX_CHARTED},
+        charts=beside.charts,
+        height=HEIGHT,
+        spark_slots=SPARK_SLOTS,
+        changes=changes(events, MAX_CHANGES),
         balancers=beside.balancers,
-        balancer_titles=BALANCER_TITLES,
-        balancer_cells=balancer_cells,
-        facts=list(_facts(status)),
+        wording=wording,
     )
-
-
-def first_services(services: Sequence[Json]) -> Sequence[Json]:
-    """Return all services in the order in which they are listed: if there are many, those with a problem come first."""
-    return services if len(services) <= MAX_SERVICES else sorted(services, key=_is_well)
-
-
-def _is_well(service: Json) -> bool:
-    states = states_in(service)
-    return states.get("up", 0) > 0 and not (states.get("down") or states.get(UNKNOWN_STATE))
-
-
-def _listed(status: Json, search: Search) -> tuple[Sequence[ServiceLines], int]:
-    """Return the services that are listed, and the number of those that follow."""
-    if search.service:
-        return listed_services(status, MAX_SERVERS, search=search), 0
-    start, search = search.start, replace(search, start=0)
-    services = first_services(status["services"])
-    if search.words:
-        found = listed_services({"services": services}, MAX_SERVERS, search=search)
-        lines = found if len(found) <= MAX_SERVICES else [each for each in found if each.found]
-        return lines[start : start + MAX_SERVICES], max(0, len(lines) - start - MAX_SERVICES)
-    shown = services[start : start + MAX_SERVICES]
-    return listed_services({"services": shown}, MAX_SERVERS), max(0, len(services) - start - MAX_SERVICES)
-
-
-def render_explanation(answer: Json, error: str = "") -> bytes:
-    """Return the HTML of an explanation, encoded; `error` says what is wrong with the request."""
-    return _template("explanation.html").render(answer=answer, error=error).encode()
-
-
-def _title(status: Json, troubles: Sequence[Trouble]) -> str:
-    """Return the title of the browser tab: the urgent problems, or else how the servers are, and then the name."""
-    urgent = [trouble.kind for trouble in troubles if trouble.urgent]
-    name = f"rosterd {status['agent'].get('address') or ''}".strip()
-    return f"{', '.join(urgent) or health_of(status).text} - {name}"
-
-
-def _facts(status: Json) -> Iterator[tuple[str, str]]:
-    agent, haproxy, unknown = status["agent"], status["haproxy"], UNKNOWN
-    yield "Serf agent", f"{reachability(agent)}, health score {agent['health_score']}"
-    yield (
-        "HAProxy",
-        f"{reachability(haproxy)}, version {haproxy['version'] or unknown}, pid {haproxy['pid'] or unknown}",
-    )
-    yield from (("Old worker", line) for line in old_workers_lines(status))
-    if certificates := certificates_line(status):
-        yield "HTTPS", certificates
-    if others := unmatched(status):
-        yield "Members without a service", others
-    yield "Plan", {"nothing": "nothing to do"}.get(status["plan"]["action"], status["plan"]["action"])
-    yield from _generations(status["generations"])
-    last = status["last_reload"]
-    ago = f", the last {duration(last['age_s'])} ago" if last else ""
-    yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{ago}"
-    kept = status["haproxy"].get("keeps_counters")
-    yield "Errors are counted", "since HAProxy started" if kept else "since the last reload"
-    if status["traffic"]["error"]:
-        yield "Traffic", f"not known: {status['traffic']['error']}"
-    yield "rosterd", f"{status['version']}, pid {status['pid']}, up {duration(status['uptime_s'])}"
-
-
-def _generations(generations: Json) -> Iterator[tuple[str, str]]:
-    """Yield whether file and HAProxy have what is wanted, and the three digests if they differ."""
-    known = [one for one in generations.values() if one]
-    if len(known) == len(generations) and len({(one["structure"], one["servers_digest"]) for one in known}) == 1:
-        since = duration(min(one["age_s"] for one in known))
-        yield "Configuration", f"the same as desired, in the file, and in HAProxy, for {since}"
-        return
-    for name, title in ("desired", "Desired"), ("file", "In the file"), ("running", "HAProxy runs"):
-        one = generations[name]
-        yield (
-            title,
-            f"servers {one['servers_digest']}, for {duration(one['age_s'])}" if one else UNKNOWN,
-        )
 
 
 def render_now(
-    status: Json,
-    events: Iterable[Json],
-    beside: Beside = NOTHING_BESIDE,
-    search: Search = EVERYTHING,
+    status: Json, events: Iterable[Json], beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
 ) -> bytes:
-    """Return the page as it is at this moment, encoded."""
     return render(status, events, datetime.now(UTC), beside, search).encode()
 
 
+def render_explanation(answer: Json, error: str = "") -> bytes:
+    return _template("explanation.html").render(answer=answer, error=error).encode()
+
+
+def first_services(services: Sequence[Json]) -> Sequence[Json]:
+    """Return the services in page order. Rows keep their places unless there are more than fit on one page."""
+    return services if len(services) <= MAX_SERVICES else wording.worst_first(services)
+
+
+def _listed(status: Json, search: Search) -> tuple[Sequence[ServiceLines], int]:
+    """Return the services on this page, and the number of those that follow."""
+    if search.service:
+        named = (each for each in status["services"] if each["name"] == search.service)
+        return [service_lines(each, MAX_SERVERS, search=search) for each in named], 0
+    start, search = search.start, replace(search, start=0)
+    services = first_services(status["services"])
+    if search.words:
+        services = [each for each in services if search.finds_service(each)]
+    shown = [service_lines(each, MAX_SERVERS, search=search) for each in services[start : start + MAX_SERVICES]]
+    return shown, max(0, len(services) - start - MAX_SERVICES)
+
+
 def files_routes() -> list[web.RouteDef]:
-    """Return the routes of the files that the page loads."""
     return [_static(name, kind) for name, kind in _STATIC.items()]
 
 

@@ -1,13 +1,18 @@
-"""Each service's traffic during the last hour, sampled from HAProxy every ten seconds."""
+"""Each service's traffic during the last hour, sampled from HAProxy every ten seconds.
+
+A sample is one small response, whatever the number of servers. Times are monotonic, so setting the clock moves nothing.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from rosterd.api import schema
+from rosterd.api.wording import SPARKLINE_S
 from rosterd.errors import ProxyError
 from rosterd.model.running import WAIT_SERVER, WAIT_SERVER_ID, was_reset
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, ServiceCounters, parse_sessions, service_counters_in
@@ -16,29 +21,18 @@ from rosterd.reconcile.report import Report
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 
-# The traffic of each service during the last hour, in slots of ten seconds, with the changes that were made meanwhile.
-#
-# Pure, and bounded in slots, services and changes. Times are monotonic seconds, so a clock that is set moves nothing.
-
 SLOT_S = 10
-"""Length of a slot, in seconds."""
-
 SLOTS = 360
-"""Number of slots: one hour."""
 
 MAX_SERVICES = 50
-"""Maximum number of services with a history; without a limit, settings with a thousand services would cost 100 MB."""
+"""Further services keep only the slots of their sparkline: an hour of a thousand services would cost 100 MB."""
 
 MAX_CHANGES = 200
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """What one service did in one slot.
-
-    Requests, answers with 4xx and 5xx, and retries are counts of the slot. `mean_ms` is the mean time to the first byte
-    of an answer, None if there was none. `up` of `wanted` servers took requests at its end.
-    """
+    """One service's counts in one slot. `mean_ms` is None without requests; `up` and `wanted` are as of its end."""
 
     requests: int
     client_errors: int
@@ -51,7 +45,7 @@ class Slot:
 
 @dataclass(frozen=True, slots=True)
 class ChangeMark:
-    """A change of the configuration or of servers: its slot, counted from the oldest, its event and its trace."""
+    """A change of servers or configuration; `slot` counts from the oldest."""
 
     slot: int
     event: str
@@ -59,48 +53,43 @@ class ChangeMark:
 
 
 class TrafficHistory:
-    """The slots of the last hour. The recorder is the owner."""
-
     def __init__(self) -> None:
-        """Start without any."""
         self._slots: deque[tuple[int, Mapping[str, Slot]]] = deque(maxlen=SLOTS)
         self._changes: deque[ChangeMark] = deque(maxlen=MAX_CHANGES)
         self._before: tuple[int, Mapping[str, ServiceCounters]] | None = None
 
     def add(self, now: float, counters: Mapping[str, ServiceCounters], servers: Mapping[str, tuple[int, int]]) -> None:
-        """Add a slot: the counters at its end, and how many servers of each service are up and wanted.
+        """Add a slot from the counters at its end and each service's (up, wanted) servers.
 
-        The first counters, and those after a pause, only begin the next slot.
+        The first sample, and the first after a gap, only starts the next slot.
         """
         number = int(now // SLOT_S)
         before, self._before = self._before, (number, counters)
         if before is None or number != before[0] + 1:
             return
-        known = [name for name in servers if name in counters][:MAX_SERVICES]
+        known = [name for name in servers if name in counters]
         self._slots.append(
             (number, {name: slot_between(before[1].get(name), counters[name], *servers[name]) for name in known})
         )
+        if len(self._slots) > (recent := SPARKLINE_S // SLOT_S):
+            old, slots = self._slots[-recent - 1]
+            self._slots[-recent - 1] = old, dict(islice(slots.items(), MAX_SERVICES))
 
     def note_changes(self, now: float, changes: Iterable[tuple[str, str]]) -> None:
-        """Note the events of changes, each with its trace."""
+        """`changes` are pairs of event name and trace."""
         self._changes.extend(ChangeMark(int(now // SLOT_S), event, trace) for event, trace in changes)
 
     @property
     def services(self) -> tuple[str, ...]:
-        """The services of the newest slot."""
-        return tuple(self._slots[-1][1]) if self._slots else ()
+        """The services that have a full history."""
+        return tuple(islice(self._slots[-1][1], MAX_SERVICES)) if self._slots else ()
 
-    def slots(self, service: str, now: float) -> tuple[Slot | None, ...]:
-        """Return the slots of the last hour, oldest first; None where nothing is known."""
-        first = _first(now)
-        found: list[Slot | None] = [None] * SLOTS
-        for number, slots in self._slots:
-            if first <= number < first + SLOTS:
-                found[number - first] = slots.get(service)
-        return tuple(found)
+    def window(self, now: float) -> Sequence[Mapping[str, Slot]]:
+        """Return the slots of the last hour by service, oldest first; a gap is empty."""
+        first, known = _first(now), dict(self._slots)
+        return [known.get(number, {}) for number in range(first, first + SLOTS)]
 
     def changes(self, now: float) -> tuple[ChangeMark, ...]:
-        """Return the changes of the last hour, oldest first."""
         first = _first(now)
         return tuple(
             ChangeMark(each.slot - first, each.event, each.trace) for each in self._changes if each.slot >= first
@@ -128,19 +117,13 @@ def slot_between(before: ServiceCounters | None, after: ServiceCounters, up: int
     )
 
 
-# Reads each service's counters from HAProxy every ten seconds, for the traffic history.
-#
-# One small answer of HAProxy, whatever the number of servers, on a connection of its own. A HAProxy that does not
-# answer
-# leaves a gap.
-
 CHANGES = frozenset({"servers.changed", "proxy.reloaded", "proxy.restarted", "config.candidate_loaded"})
 """Events that may change the traffic."""
 
 
 @dataclass(slots=True, kw_only=True)
 class TrafficRecorder:
-    """Adds a slot to the history at the end of each; `clock` is monotonic seconds."""
+    """Samples HAProxy at the end of each slot. While HAProxy is unreachable, the history has a gap."""
 
     history: TrafficHistory
     events: EventBuffer
@@ -152,13 +135,11 @@ class TrafficRecorder:
     _before: Mapping[str, ServiceCounters] | None = None
 
     async def run(self) -> None:
-        """Record until cancelled."""
         while True:
             await self.record()
             await asyncio.sleep(SLOT_S - self.clock() % SLOT_S)
 
     async def record(self) -> None:
-        """Read the counters once, and add them."""
         now = self.clock()
         self.history.note_changes(now, self._new_changes())
         waits = [each.name for each in self.report().services if each.wait_for_server_s]
@@ -188,18 +169,17 @@ class TrafficRecorder:
 
 
 def traffic_answer(history: TrafficHistory, now: float) -> schema.TrafficHistory:
-    """Return the last hour."""
+    window = history.window(now)
     return {
         "slot_s": SLOT_S,
-        "services": [_service(history, service, now) for service in history.services],
+        "services": [series_of(name, [each.get(name) for each in window]) for name in history.services],
         "changes": [
             {"slot": change.slot, "event": change.event, "trace": change.trace} for change in history.changes(now)
         ],
     }
 
 
-def _service(history: TrafficHistory, service: str, now: float) -> schema.ServiceTraffic:
-    slots = history.slots(service, now)
+def series_of(service: str, slots: Sequence[Slot | None]) -> schema.ServiceTraffic:
     return {
         "name": service,
         "requests": [slot.requests if slot else None for slot in slots],

@@ -1,51 +1,59 @@
-"""What is wrong, the overall verdict, and the remedy, as text."""
+"""A balancer's problems, their remedies, and the overall verdict from which `rosterd status` takes its exit code.
+
+The input is the JSON of `/v1/status`. The results are plain text; the caller escapes them.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from shlex import quote
 
-from rosterd.api.certificates import SOON_S, URGENT_S
-from rosterd.api.wording import Json, Mood, counted, is_up, state_of, states_in, why_down
+from rosterd.api.wording import (
+    Json,
+    Mood,
+    canary_of,
+    counted,
+    has_only_static_up,
+    has_too_few,
+    is_down,
+    state_of,
+    states_in,
+    static_servers,
+    why_down,
+)
 from rosterd.hold_reasons import REASONS
 
-# What is wrong, in words, for the page, `rosterd top` and `rosterd status`.
-#
-# Pure functions of the JSON of `/v1/status`. The results are plain text without markup; the caller escapes them.
-
 MAX_SHOWN = 20
-"""Maximum number of troubles shown of each kind; without it, members would choose how many there are."""
+"""Problems shown of each kind; without a limit, members would control the size of the page."""
 
 MAX_ALIKE = 3
-"""Maximum number of servers of a service that are shown one by one for the same reason."""
+"""More servers of a service with the same problem are reported together."""
 
-AGENT, HAPROXY, NOT_READY = "Serf agent", "HAProxy", "not ready"
-DOWN, KEPT, MANUAL_STATE = "down", "kept", "manual state"
-"""Kinds of trouble that a view may leave out because it shows them in another way."""
+SOON_S, URGENT_S = 14 * 86400.0, 3 * 86400.0
+"""A certificate that expires within these times is a warning, or urgent; the alert rules use the same."""
 
-GUARD, GUARD_OVERRIDDEN, EDIT_REJECTED = "guard", "guard overridden", "edit rejected"
-NOT_SERVING, ACTION_FAILED, NOT_APPLIED = "not serving", "last action failed", "not applied"
-CERTIFICATE, STRAY_STATE = "certificate", "state ignored"
-SPILLED, CHECKS_IGNORED, EJECTED = "spills over", "checks ignored", "ejected"
-OPEN, DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "open", "displaced", "barred", "full", "damped", "quarantined"
-"""The other kinds."""
-
+AGENT, HAPROXY, NOT_READY, NOT_SERVING = "Serf agent", "HAProxy", "not ready", "not serving"
+GUARD, GUARD_OVERRIDDEN = "isolation guard", "guard overridden"
+EDIT_REJECTED, ACTION_FAILED, NOT_APPLIED = "edit rejected", "apply failed", "not applied"
+CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state ignored", "fallback"
+SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
+DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
+DOWN, KEPT, MANUAL_STATE = "down", "kept", "manual override"
 
 OPEN_GOSSIP = (
-    "gossip is not encrypted and policy.networks is empty, so whatever reaches the gossip port can serve from any "
-    "address: set encrypt_key for the agents, or policy.networks"
+    "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
+    "traffic: set encrypt_key for the agents, or policy.networks"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """A problem that an operator should know; its text stays the same as long as it lasts.
+    """A problem. Its text is constant while it lasts, because screen readers announce each change.
 
-    An `urgent` trouble concerns the balancer as a whole, the others single members or servers. `for_s` is how long the
-    trouble will still last, None if that is not known. `node` is the node or service that `rosterd explain` explains it
-    by, empty if there is none.
+    An `urgent` one concerns clients or the whole balancer. `for_s` is its remaining time, if known. `node` is the
+    argument for `rosterd explain`.
     """
 
     kind: str
@@ -56,54 +64,38 @@ class Trouble:
 
 
 def troubles_of(status: Json) -> tuple[Trouble, ...]:
-    """Return all troubles, the urgent ones first."""
-    certificates = tuple(_limited(_about_certificates(status)))
-    urgent, others = ([each for each in certificates if each.urgent is kind] for kind in (True, False))
-    return (
-        *_urgent(status),
-        *urgent,
-        *others,
-        *_left_out(status),
-        *_about_services(status),
-        *_waiting(status),
-        *_stray_states(status),
-        *_about_servers(status),
+    """Return all problems, the urgent ones first."""
+    kinds: dict[str, list[Trouble]] = {}
+    for source in _of_balancer, _of_certificates, _of_services, _of_servers, _of_members:
+        for trouble in source(status):
+            kinds.setdefault(trouble.kind, []).append(trouble)
+    found: list[Trouble] = []
+    for kind, alike in kinds.items():
+        found += alike[:MAX_SHOWN]
+        if rest := alike[MAX_SHOWN:]:
+            found.append(Trouble(kind, f"and {len(rest)} more", urgent=any(each.urgent for each in rest)))
+    return tuple(sorted(found, key=lambda trouble: not trouble.urgent))
+
+
+def _of_balancer(status: Json) -> Iterator[Trouble]:
+    agent, proxy, overridden = status["agent"], status["haproxy"], status.get("guard_overridden")
+    is_connected = agent["reachable"] and proxy["reachable"]
+    urgent = (
+        (AGENT, not agent["reachable"] and f"unreachable, using the last known members: {agent['error']}"),
+        (HAPROXY, not proxy["reachable"] and f"unreachable: {proxy['error']}"),
+        (NOT_READY, is_connected and not status["ready"] and "the initial configuration has not been applied yet"),
+        (GUARD, status["guard"] and f"no failed member is removed: {status['guard']}"),
+        (GUARD_OVERRIDDEN, overridden and f"failed members are removed although {overridden}"),
+        (EDIT_REJECTED, status["blueprint"]["error"]),
+        (ACTION_FAILED, status["action_error"]),
+        *((NOT_APPLIED, reason["detail"]) for reason in status["plan"].get("left", ())),
     )
+    yield from (Trouble(kind, text.replace("\n", "; "), urgent=True) for kind, text in urgent if text)
+    if agent.get("admits_anyone"):
+        yield Trouble(OPEN, OPEN_GOSSIP)
 
 
-def _urgent(status: Json) -> Iterator[Trouble]:
-    agent, proxy = status["agent"], status["haproxy"]
-    if not agent["reachable"]:
-        yield Trouble(AGENT, f"it does not answer, what it said last stays in force: {agent['error']}", urgent=True)
-    if not proxy["reachable"]:
-        yield Trouble(HAPROXY, f"it does not answer: {proxy['error']}", urgent=True)
-    if not status["ready"] and agent["reachable"] and proxy["reachable"]:
-        yield Trouble(NOT_READY, "no complete state has been applied yet", urgent=True)
-    yield from _limited(_unserved(status) if proxy["reachable"] else ())
-    if status["guard"]:
-        yield Trouble(GUARD, f"no failed member is removed: {status['guard']}", urgent=True)
-    if status.get("guard_overridden"):
-        text = f"failed members are removed although {status['guard_overridden']}"
-        yield Trouble(GUARD_OVERRIDDEN, text, urgent=True)
-    if status["blueprint"]["error"]:
-        yield Trouble(EDIT_REJECTED, _one_line(status["blueprint"]["error"]), urgent=True)
-    if status["action_error"]:
-        yield Trouble(ACTION_FAILED, _one_line(status["action_error"]), urgent=True)
-    yield from _limited(
-        Trouble(NOT_APPLIED, reason["detail"], urgent=True) for reason in status["plan"].get("left", ())
-    )
-
-
-def _unserved(status: Json) -> Iterator[Trouble]:
-    """Yield services of which no member's server is up."""
-    for service in filter(has_no_server_up, status["services"]):
-        instead = [row["name"] for row in service.get("template_servers", ()) if is_up(row)]
-        text = f"only {', '.join(instead)} of the template serves" if instead else "has no server that is up"
-        yield Trouble(NOT_SERVING, f"{service['name']} {text}", urgent=True, node=service["name"])
-
-
-def _about_certificates(status: Json) -> Iterator[Trouble]:
-    """Yield files that cannot be used, and certificates that expire soon; urgent if clients notice, or soon will."""
+def _of_certificates(status: Json) -> Iterator[Trouble]:
     for row in (status.get("certificates") or {"files": ()})["files"]:
         left_s, expires = row["expires_in_s"], f"expires on {(row['expires_at'] or '')[:10]}"
         is_urgent = left_s is None or left_s < URGENT_S
@@ -114,244 +106,134 @@ def _about_certificates(status: Json) -> Iterator[Trouble]:
             yield Trouble(CERTIFICATE, f"{row['file']} {expires}", urgent=is_urgent)
 
 
-def _left_out(status: Json) -> Iterator[Trouble]:
-    """Yield members that a rule keeps out of a service, and the warning that no rule keeps any out."""
-    if status["agent"].get("admits_anyone"):
-        yield Trouble(OPEN, OPEN_GOSSIP)
-    yield from _limited(
-        Trouble(DISPLACED, f"{row['service']}/{row['server']}: {row['by']} has its port", node=row["server"])
-        for row in status["displaced"]
-    )
-    yield from _limited(
-        Trouble(BARRED, f"{row['service']}/{row['server']}: {row['reason']}", node=row["server"])
-        for row in status.get("barred", ())
-    )
-    yield from _limited(
-        Trouble(
-            FULL,
-            f"{row['service']} has its {row['max_servers']} servers: {row['left_out']} are left out",
-            node=row["service"],
-        )
-        for row in status.get("full", ())
-    )
+def _of_services(status: Json) -> Iterator[Trouble]:
+    for service in status["services"] if status["haproxy"]["reachable"] else ():
+        name, states = service["name"], states_in(service)
+        if has_only_static_up(service):
+            yield Trouble(FALLBACK, f"{name}: no member is up; only static servers take requests", node=name)
+        elif canary_of(service) and not states["up"]:
+            if states["down"]:
+                yield Trouble(FALLBACK, f"{name}: no server is up; {canary_of(service)} takes its requests", node=name)
+        elif not states["up"] and not service["leaving"]:  # a leaving server may still serve
+            text = "has no healthy server" if states.total() else "has no servers"
+            yield Trouble(NOT_SERVING, f"{name} {text}", urgent=True, node=name)
+        for row in service.get("ejected", ()):
+            text = f"{name}/{row['server']}: {row['error_ratio']:.0%} of its responses were errors"
+            yield Trouble(EJECTED, text, for_s=row["for_s"], node=row["server"])
+        if ignored := service.get("checks_ignored"):
+            text = f"{name}: too few servers are healthy, so health checks are ignored for {counted(ignored, 'server')}"
+            yield Trouble(CHECKS_IGNORED, text, node=name)
+        if (zone := service.get("zone")) and zone["spilled_ratio"] > 0:
+            text = f"{name}: zone {zone['name']} is at {zone['serving_ratio']:.0%} capacity"
+            yield Trouble(SPILLED, f"{text}; {zone['spilled_ratio']:.0%} of requests go to other zones", node=name)
 
 
-def _about_services(status: Json) -> Iterator[Trouble]:
-    """Yield services in which the servers do not all have their share of the traffic."""
-    yield from _limited(
-        Trouble(
-            EJECTED,
-            f"{service['name']}/{row['server']}: {row['error_ratio']:.0%} of its responses were errors; it is out",
-            for_s=row["for_s"],
-            node=row["server"],
-        )
-        for service in status["services"]
-        for row in service.get("ejected", ())
-    )
-    yield from _limited(
-        Trouble(
-            CHECKS_IGNORED,
-            f"{row['name']}: too few servers pass their checks, so {row['checks_ignored']} serve whatever these say",
-            node=row["name"],
-        )
-        for row in status["services"]
-        if row.get("checks_ignored")
-    )
-    yield from _limited(
-        Trouble(SPILLED, f"{row['name']}: {_spilled(row['zone'])}", node=row["name"])
-        for row in status["services"]
-        if (row.get("zone") or {"spilled_ratio": 0})["spilled_ratio"] > 0
-    )
-
-
-def _stray_states(status: Json) -> Iterator[Trouble]:
-    yield from _limited(
-        Trouble(
-            STRAY_STATE,
-            f"{row['node']} is not kept out by {' '.join(row['tags'])}: there is no such service here",
-            node=row["name"],
-        )
-        for row in status.get("stray_states", ())
-    )
-
-
-def _waiting(status: Json) -> Iterator[Trouble]:
-    """Yield members that do not serve until they stay the same, or are corrected."""
-    yield from _limited(
-        Trouble(
-            DAMPED,
-            f"{row['service']}/{row['server']}: it changes too often, and waits",
-            for_s=row["for_s"],
-            node=row["server"],
-        )
-        for row in status.get("damped", ())
-    )
-    yield from _limited(
-        Trouble(QUARANTINED, f"{row['name']}{_at(row)}: {row['reason']}", node=row["name"])
-        for row in status["quarantined"]
-    )
-
-
-def _spilled(zone: Json) -> str:
-    """Return why requests go to other zones."""
-    serving = f"{zone['serving_ratio']:.0%}" if zone["serving_ratio"] else "no server"
-    return f"{serving} of zone {zone['name']} serves, so {zone['spilled_ratio']:.0%} of the requests go to other zones"
-
-
-def _at(row: Json) -> str:
-    return f" at {row['address']}" if row.get("address") else ""
-
-
-def unmatched(status: Json) -> str:
-    """Return the members that match no service, with the tags by which they would; empty if there are none."""
-    found = status.get("unmatched") or {"total": 0, "members": ()}
-    shown = [
-        f"{row['node']} ({' '.join(f'{tag}={value}' for tag, value in sorted(row['tags'].items())) or 'no such tag'})"
-        for row in found["members"][:MAX_SHOWN]
-    ]
-    more = found["total"] - len(shown)
-    return ", ".join([*shown, f"{more} more"] if more > 0 else shown)
-
-
-def _about_servers(status: Json) -> Iterator[Trouble]:
-    """Yield what is wrong with the servers that the answer lists."""
-    rows = [(service["name"], row) for service in status["services"] for row in service["servers"]]
+def _of_servers(status: Json) -> Iterator[Trouble]:
+    """Yield the problems of the servers that the response lists."""
+    groups: dict[tuple[str, str, str], list[tuple[Json, str]]] = {}
+    for service in status["services"]:
+        name = service["name"]
+        for row in (*service["servers"], *static_servers(service)):
+            reasons = {
+                DOWN: state_of(row)[1] is Mood.BAD and why_down(row),
+                KEPT: row.get("kept") and REASONS.get(row["kept"], row["kept"]),
+                MANUAL_STATE: row.get("manual_state") and f"{row['state']} set manually",
+            }
+            for kind, reason in reasons.items():
+                if reason:  # `rosterd explain` knows members, and static servers only by their service
+                    groups.setdefault((kind, name, reason), []).append((row, row["name"] if "kept" in row else name))
     least = "at least " if (status.get("page") or {}).get("next") else ""
-    found = {
-        DOWN: ((service, row, why_down(row)) for service, row in rows if state_of(row)[1] is Mood.BAD),
-        KEPT: ((service, row, REASONS.get(row["kept"], row["kept"])) for service, row in rows if row["kept"]),
-        MANUAL_STATE: ((service, row, f"{row['state']} set manually") for service, row in rows if row["manual_state"]),
-    }
-    for kind, servers in found.items():
-        yield from _of_servers(kind, servers, least)
+    for (kind, name, reason), rows in groups.items():
+        if len(rows) > MAX_ALIKE:
+            names = f"{', '.join(row['name'] for row, _ in rows[:MAX_ALIKE])} and {len(rows) - MAX_ALIKE} more"
+            yield Trouble(kind, f"{least}{len(rows)} servers of {name}: {reason} ({names})", node=name)
+            continue
+        for row, node in rows:
+            for_s = row.get("kept_for_s") if kind == KEPT else None
+            yield Trouble(kind, f"{name}/{row['name']}: {reason}", for_s=for_s, node=node)
 
 
-def _of_servers(kind: str, found: Iterable[tuple[str, Json, str]], least: str) -> Iterator[Trouble]:
-    """Yield one trouble for each server, or for many servers of one service with the same reason."""
-    groups: dict[tuple[str, str], list[Json]] = {}
-    for service, row, reason in found:
-        groups.setdefault((service, reason), []).append(row)
-    yield from _limited(
-        trouble
-        for (service, reason), rows in groups.items()
-        for trouble in _of_group(kind, rows, f"{least}{len(rows)} servers of {service}: {reason}", service, reason)
-    )
+def _of_members(status: Json) -> Iterator[Trouble]:
+    for row in status["displaced"]:
+        text = f"{row['service']}/{row['server']}: {row['by']} has the same address and port"
+        yield Trouble(DISPLACED, text, node=row["server"])
+    for row in status.get("barred", ()):
+        yield Trouble(BARRED, f"{row['service']}/{row['server']}: {row['reason']}", node=row["server"])
+    for row in status.get("full", ()):
+        text = f"{row['service']} reached max_servers = {row['max_servers']}; {row['left_out']} more are excluded"
+        yield Trouble(FULL, text, node=row["service"])
+    for row in status.get("damped", ()):
+        text = f"{row['service']}/{row['server']}: its member is flapping, so its changes are delayed"
+        yield Trouble(DAMPED, text, for_s=row["for_s"], node=row["server"])
+    for row in status["quarantined"]:
+        at = f" at {row['address']}" if row.get("address") else ""
+        yield Trouble(QUARANTINED, f"{row['name']}{at}: {row['reason']}", node=row["name"])
+    for row in status.get("stray_states", ()):
+        text = f"{row['node']} is not kept out by {' '.join(row['tags'])}: there is no such service here"
+        yield Trouble(STRAY_STATE, text, node=row["name"])
 
 
-def _of_group(kind: str, rows: Sequence[Json], together: str, service: str, reason: str) -> Iterator[Trouble]:
-    if len(rows) > MAX_ALIKE:
-        names = ", ".join(row["name"] for row in rows[:MAX_ALIKE])
-        yield Trouble(kind, f"{together} ({names} and {len(rows) - MAX_ALIKE} more)")
-        return
-    for row in rows:
-        for_s = row.get("kept_for_s") if kind == KEPT else None
-        yield Trouble(kind, f"{service}/{row['name']}: {reason}", for_s=for_s, node=row["name"])
-
-
-def _one_line(text: str) -> str:
-    """Join the lines of HAProxy's answer, because each trouble is shown on one line."""
-    return "; ".join(text.split("\n"))
-
-
-def _limited(some: Iterable[Trouble]) -> Iterator[Trouble]:
-    found = list(some)
-    yield from found[:MAX_SHOWN]
-    if len(found) > MAX_SHOWN:
-        yield Trouble(found[0].kind, f"and {len(found) - MAX_SHOWN} more")
-
-
-def has_no_server_up(service: Json) -> bool:
-    """True if no server of a member takes requests; while a server leaves, its service still serves."""
-    return not service["leaving"] and not states_in(service).get("up")
-
-
-# The balancer as a whole in a few words: whether clients are served, and whether HAProxy runs what is wanted.
-#
-# Pure functions of the JSON of `/v1/status`.
+# --- verdicts ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """One answer about the balancer as a whole, in a few words."""
-
     text: str
     mood: Mood
 
 
 def health_of(status: Json) -> Verdict:
-    """Return whether clients are served: the worst that holds of any service."""
+    """Return whether clients are served: the worst that is true of any service."""
+    services: Sequence[Json] = status["services"]
     if not status["haproxy"]["reachable"]:
-        return Verdict("HAProxy does not answer", Mood.BAD)
-    if not status["services"]:
-        return Verdict("no service yet", Mood.WAITING)
-    return _health_of_services(status["services"]) or _health_of_servers(status["services"])
-
-
-def _health_of_services(services: Sequence[Json]) -> Verdict | None:
-    """Return what is wrong with whole services; None if nothing is."""
-    down = [service["name"] for service in services if _is_down(service)]
-    if down:
-        return Verdict(f"service {down[0]} is down" if len(down) == 1 else f"{len(down)} services are down", Mood.BAD)
-    few = [service["name"] for service in services if _has_too_few(service)]
-    if few:
-        return Verdict(f"{few[0] if len(few) == 1 else f'{len(few)} services'}: too few servers up", Mood.BAD)
-    panic = [service["name"] for service in services if service.get("checks_ignored")]
-    if panic:
-        return Verdict(f"{panic[0] if len(panic) == 1 else f'{len(panic)} services'}: panic mode", Mood.OUT)
-    return None
-
-
-def _health_of_servers(services: Sequence[Json]) -> Verdict:
-    states = sum((Counter(states_in(service)) for service in services), Counter())
-    if states["unknown"]:
-        return Verdict("not all servers checked yet", Mood.WAITING)
+        return Verdict("HAProxy unreachable", Mood.BAD)
+    for applies, one, many, mood in (
+        (is_down, "service {} is down", "{} services are down", Mood.BAD),
+        (has_too_few, "{}: too few servers up", "{} services: too few servers up", Mood.BAD),
+        (_is_in_panic, "{}: panic mode", "{} services: panic mode", Mood.WARN),
+        (has_only_static_up, "{}: only static servers up", "{} services: only static servers up", Mood.WARN),
+    ):
+        if names := [service["name"] for service in services if applies(service)]:
+            return Verdict(one.format(names[0]) if len(names) == 1 else many.format(len(names)), mood)
+    states = sum(map(states_in, services), Counter())
+    if states["unknown"] or not services:
+        return Verdict("health checks pending" if services else "no services yet", Mood.WAITING)
     if states["down"]:
-        return Verdict(f"{states['down']} of {counted(states.total(), 'server')} down", Mood.OUT)
+        return Verdict(f"{states['down']} of {counted(states.total(), 'server')} down", Mood.WARN)
     return Verdict("healthy", Mood.GOOD)
 
 
+def _is_in_panic(service: Json) -> bool:
+    return bool(service.get("checks_ignored"))
+
+
 def sync_of(status: Json) -> Verdict:
-    """Return whether HAProxy runs what is wanted."""
+    """Return whether HAProxy runs the desired state."""
     if not status["ready"]:
         return Verdict("not ready", Mood.BAD)
     if status["action_error"]:
         return Verdict("not in sync", Mood.BAD)
     if status["blueprint"]["error"]:
-        return Verdict("edit rejected", Mood.OUT)
+        return Verdict("edit rejected", Mood.WARN)
     if status["plan"]["action"] != "nothing":
-        return Verdict("changing", Mood.WAITING)
+        return Verdict("applying changes", Mood.WAITING)
     return Verdict("in sync", Mood.GOOD)
 
 
 def severity_of(status: Json) -> int:
-    """Return 0 if all is well, 2 if clients are not served or changes do not arrive, and 1 for less."""
+    """Return 0 if all is well, 2 if clients are not served or changes are not applied, and 1 for lesser problems."""
     moods = {health_of(status).mood, sync_of(status).mood}
     if Mood.BAD in moods:
         return 2
-    return 1 if Mood.OUT in moods or any(trouble.urgent for trouble in troubles_of(status)) else 0
+    return 1 if Mood.WARN in moods or any(trouble.urgent for trouble in troubles_of(status)) else 0
 
 
-def _is_down(service: Json) -> bool:
-    """True if no server takes requests, the template's own included."""
-    if service.get("serving") is not None:
-        return bool(service["serving"] == 0)
-    rows = [*service["servers"], *service.get("template_servers", ())]
-    return has_no_server_up(service) and not any(row["up"] is None or is_up(row) for row in rows)
-
-
-def _has_too_few(service: Json) -> bool:
-    """True if fewer servers take requests than the settings want."""
-    return service.get("serving") is not None and bool(service["serving"] < service["min_servers"])
-
-
-# For each kind of trouble, the section of the operator's guide and the command that helps.
-#
-# The guide is `docs/troubleshooting.md`; the daemon serves it as `/help.html`.
+# --- remedies ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """The heading of a section as an anchor, and a command; `NODE` in it stands for the node or service concerned."""
+    """An anchor in `docs/troubleshooting.md`, which the daemon serves as `/help.html`, and a command."""
 
     section: str
     command: str
@@ -369,6 +251,7 @@ REMEDIES: Mapping[str, Remedy] = {
     EDIT_REJECTED: Remedy("an-edit-is-rejected", "rosterd check"),
     ACTION_FAILED: Remedy("a-change-cannot-be-applied", "rosterd plan"),
     NOT_APPLIED: Remedy("a-change-cannot-be-applied", "rosterd plan"),
+    FALLBACK: Remedy("a-service-does-not-serve", _EXPLAIN),
     CERTIFICATE: Remedy("a-certificate-is-rejected-or-expires", "rosterd check"),
     OPEN: Remedy("gossip-is-open", "serf keygen"),
     DISPLACED: Remedy("a-server-is-displaced", _EXPLAIN),
@@ -384,11 +267,10 @@ REMEDIES: Mapping[str, Remedy] = {
     KEPT: Remedy("a-server-is-kept", _EXPLAIN),
     MANUAL_STATE: Remedy("a-servers-state-was-set-manually", _EXPLAIN),
 }
-"""The remedies by `Trouble.kind`."""
 
 
 def remedy_for(trouble: Trouble) -> Remedy:
-    """Return the section and the complete command for this trouble, ready for a shell whatever the node is called."""
+    """Return the remedy with the node's name in its command, quoted for a shell."""
     remedy = REMEDIES[trouble.kind]
     if "NODE" not in remedy.command:
         return remedy

@@ -1,16 +1,20 @@
-"""`/v1/status` and `/readyz`, made from a report."""
+"""`/v1/status` and `/readyz`, built from a report.
+
+Few of 10,000 servers change between two responses, so each server's stable fields are cached, as values and as JSON.
+Only the fields that `schema` marks as volatile are read for every response.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, TypeAlias, cast
 
 from rosterd import compat
 from rosterd.api import schema
-from rosterd.api.certificates import certificates_answer
 from rosterd.api.exclusions import (
     barred_answer,
     damped_answer,
@@ -20,11 +24,10 @@ from rosterd.api.exclusions import (
     stray_states_answer,
     unmatched_answer,
 )
-from rosterd.api.old_workers import old_workers_answer
 from rosterd.api.overview import ALL, EVERYTHING, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
 from rosterd.api.wording import UNKNOWN_STATE
-from rosterd.certificates.changes import CopyChange
+from rosterd.certificates.changes import CertificateFile, CopyChange
 from rosterd.model import (
     Action,
     AdminState,
@@ -54,11 +57,8 @@ from rosterd.settings.routes import default_service
 from rosterd.weights.effective import Reason as WeightReason
 from rosterd.weights.effective import Weights
 
-# The servers of a status, each as a row that is made again only after a change.
-#
-# Among ten thousand servers, few change between two answers. The fields that stay are kept, as a value and as JSON;
-# those
-# that change by themselves, which `api/schema` marks as volatile, are read for each answer.
+MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
+"""Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 """The states of servers."""
@@ -358,9 +358,6 @@ def _unfinished(report: Report, reading: Reading, service: str, name: str) -> in
     return report.running.sessions.get((service, name)) if report.running else None
 
 
-MAX_LINES = 100
-"""Maximum number of changed lines that an answer lists."""
-
 _ACTIONS: Mapping[type[Plan | None], Literal["nothing", "runtime", "reload", "unknown"]] = {
     Nothing: "nothing",
     Runtime: "runtime",
@@ -512,6 +509,53 @@ def _proxy(report: Report, old_workers: Sequence[OldWorker] | None) -> Proxy:
         "keeps_counters": report.keeps_counters,
         "old_workers": old_workers_answer(old_workers, report.now),
     }
+
+
+def old_workers_answer(workers: Sequence[OldWorker] | None, now: float) -> list[schema.OldWorker] | None:
+    return None if workers is None else [_old_worker(worker, now) for worker in workers]
+
+
+def _old_worker(worker: OldWorker, now: float) -> schema.OldWorker:
+    oldest = sorted(worker.sessions or (), key=lambda session: -session.age_s)[:MAX_SESSIONS]
+    return {
+        "pid": worker.pid,
+        "old_for_s": max(0.0, round(now - worker.since, 3)),
+        "connections": worker.connections,
+        "sessions": None if worker.sessions is None else len(worker.sessions),
+        "oldest_sessions": [
+            {"client": each.client, "service": each.service, "server": each.server, "age_s": each.age_s}
+            for each in oldest
+        ],
+    }
+
+
+def first_to_expire(files: Iterable[CertificateFile]) -> list[CertificateFile]:
+    """Return at most `MAX_FILES` files: those with an error, then the others by expiry."""
+    return sorted(files, key=lambda each: (not each.error, each.expires_at or 0.0, each.file))[:MAX_FILES]
+
+
+def certificates_answer(files: Sequence[CertificateFile], now: float) -> schema.Certificates:
+    """`now` is Unix time."""
+    return {"total": len(files), "files": [_certificate(each, now) for each in first_to_expire(files)]}
+
+
+def _certificate(file: CertificateFile, now: float) -> schema.Certificate:
+    at = file.expires_at
+    return {
+        "file": file.file,
+        "names": list(file.names[:MAX_HOST_NAMES]),
+        "expires_at": None if at is None else _timestamp(at),
+        "expires_in_s": None if at is None else round(at - now),
+        "error": file.error,
+    }
+
+
+def day_of(time: float) -> str:
+    return _timestamp(time)[:10]
+
+
+def _timestamp(time: float) -> str:
+    return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _generations(report: Report) -> schema.Generations:

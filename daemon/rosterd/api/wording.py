@@ -1,83 +1,49 @@
-"""Services, servers, changes and balancers as text, for the page, `rosterd top` and `rosterd status`."""
+"""Services, servers and balancers as text, for the page, `rosterd status` and `rosterd top`.
+
+The input is the JSON of `/v1/status`, possibly from a daemon of another version, so newer fields are optional. The
+results are plain text; the caller escapes them.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
-from functools import partial
-from itertools import islice
 from typing import Any
-
-# Words for servers and times, for the page, `rosterd top` and `rosterd status`.
-#
-# Pure functions of rows of `/v1/status`, so that all three use the same words. A field that a daemon of another version
-# does not have is shown as not known. The results are plain text without markup; the caller escapes them.
 
 Json = Mapping[str, Any]
 
 UNKNOWN = "-"
-"""Shown in place of a value that is not known."""
-
-
-class Mood(Enum):
-    """The class of a server's state. Views show it as a sign or a colour beside the word, never instead of it."""
-
-    GOOD = "good"
-    BAD = "bad"
-    OUT = "out"
-    """The server is out of service on purpose: in drain, in maintenance or leaving."""
-    WAITING = "waiting"
-
-
 UNKNOWN_STATE = "unknown"
 """The state of a server whose health HAProxy has not reported yet."""
 
+MAX_WITH_SHARES = 20
+"""A larger service shows no percentages: each of its servers has about the same small one."""
+
+ERROR_WINDOW_S = 60
+SPARKLINE_S = 300
+
+HIGH_ERROR_RATIO = 0.01
+
+
+class Mood(Enum):
+    """The severity of a state, worst first. Screens show it as a sign or colour beside the word, never in its place."""
+
+    BAD = "bad"
+    WARN = "warn"
+    WAITING = "waiting"
+    OUT = "out"
+    """Out of service on purpose: draining, in maintenance or leaving."""
+    GOOD = "good"
+
+
+_RANKS = {mood: rank for rank, mood in enumerate(Mood)}
 _BY_CHECK = {True: ("up", Mood.GOOD), False: ("down", Mood.BAD), None: (UNKNOWN_STATE, Mood.WAITING)}
 
 
-def state_of(row: Json) -> tuple[str, Mood]:
-    """Return the word for the state of a server, and its class."""
-    if row["state"] != "ready":
-        return row["state"], Mood.OUT
-    if out := row.get("out_by_agent") or row.get("out_by_tracked"):
-        return out, Mood.OUT
-    return _BY_CHECK[row["up"]]
-
-
-def states_in(service: Json) -> Mapping[str, int]:
-    """Return the number of a service's servers in each state, also of those that the answer does not list."""
-    given: Mapping[str, int] | None = service.get("states")
-    return Counter(state_of(row)[0] for row in service["servers"]) if given is None else given
-
-
-def is_up(row: Json) -> bool:
-    """True if a server is up and takes requests."""
-    return state_of(row)[1] is Mood.GOOD
-
-
-def why_down(row: Json) -> str:
-    """Return why a server is down; if its check has passed, an agent or a command took it down."""
-    result = row.get("check") or ""
-    if result.endswith("OK"):
-        return f"{result}, so not by its check"
-    return row.get("down_reason") or result or "no reason known"
-
-
-def reachability(row: Json) -> str:
-    """Return a phrase that says if the agent or HAProxy answers, and since when."""
-    since = duration(row["state_age_s"])
-    return f"has answered for {since}" if row["reachable"] else f"has not answered for {since}"
-
-
-def figure(number: int | None) -> str:
-    """Return the number as text, or `UNKNOWN`."""
-    return UNKNOWN if number is None else str(number)
-
-
 def duration(seconds: float | None) -> str:
-    """Return the approximate duration in one unit."""
+    """Return an approximate duration in one unit."""
     if seconds is None:
         return UNKNOWN
     for unit, length, limit in (("s", 1, 100), ("min", 60, 100), ("h", 3600, 48)):
@@ -87,34 +53,104 @@ def duration(seconds: float | None) -> str:
 
 
 def counted(number: int, noun: str) -> str:
-    """Return a number with its noun."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
-# Services and their servers as lines of text, for the page, `rosterd top` and `rosterd status`.
-#
-# Pure functions of the JSON of `/v1/status`. The results are plain text without markup; the caller escapes them.
+def _figure(number: int | None) -> str:
+    return UNKNOWN if number is None else str(number)
 
-MAX_WITH_SHARES = 20
-"""Maximum number of servers of a service whose lines have shares: each of many servers has about one percent."""
+
+def _tags(tags: Mapping[str, str]) -> str:
+    return " ".join(f"{tag}={value}" for tag, value in sorted(tags.items()))
+
+
+# --- states -----------------------------------------------------------------------------------------------------
+
+
+def state_of(row: Json) -> tuple[str, Mood]:
+    """Return the state of a server."""
+    if row["state"] != "ready":
+        return row["state"], Mood.OUT
+    if out := row.get("out_by_agent") or row.get("out_by_tracked"):
+        return out, Mood.OUT
+    return _BY_CHECK[row["up"]]
+
+
+def why_down(row: Json) -> str:
+    result = row.get("check") or ""
+    if result.endswith("OK"):
+        return f"health check passed ({result}): still recovering, or set down by an agent check or command"
+    return row.get("down_reason") or f"health check failed{f': {result}' if result else ''}"
+
+
+def static_servers(service: Json) -> Sequence[Json]:
+    rows: Sequence[Json] = service.get("template_servers", ())
+    return rows
+
+
+def states_in(service: Json) -> Counter[str]:
+    """Count a service's servers by state, including static ones and those that the response does not list."""
+    states = Counter(service.get("states") or (state_of(row)[0] for row in service["servers"]))
+    states.update(state_of(row)[0] for row in static_servers(service))
+    return states
+
+
+def canary_of(service: Json) -> str:
+    """Return the service that takes this one's requests while it has no healthy server; empty for no canary."""
+    return (service.get("routing") or {}).get("canary_of") or ""
+
+
+def is_down(service: Json) -> bool:
+    """True if the service's requests fail because no server takes them."""
+    if canary_of(service):
+        return False
+    if service.get("serving") is not None:
+        return bool(service["serving"] == 0)
+    states = states_in(service)
+    return not (service["leaving"] or states["up"] or states[UNKNOWN_STATE])
+
+
+def has_too_few(service: Json) -> bool:
+    return service.get("serving") is not None and service["serving"] < service["min_servers"] and not canary_of(service)
+
+
+def has_only_static_up(service: Json) -> bool:
+    """True if static servers, such as a maintenance page, serve in place of the members that the service matches."""
+    up = sum(state_of(row)[1] is Mood.GOOD for row in static_servers(service))
+    return 0 < up == states_in(service)["up"] and (service.get("routing") or {}).get("match") != {}
+
+
+def service_state(service: Json) -> tuple[str, Mood]:
+    states = states_in(service)
+    if is_down(service):
+        return "down", Mood.BAD
+    limited = service.get("ejected") or service.get("checks_ignored") or has_too_few(service)
+    if states["down"] or limited or has_only_static_up(service):
+        return "degraded", Mood.WARN
+    if states["up"]:
+        return "healthy", Mood.GOOD
+    return (UNKNOWN_STATE, Mood.WAITING) if states[UNKNOWN_STATE] else ("idle", Mood.OUT)
+
+
+def worst_first(services: Sequence[Json]) -> Sequence[Json]:
+    return sorted(services, key=lambda service: min(_RANKS[service_state(service)[1]], _RANKS[Mood.OUT]))
+
+
+# --- services and servers ---------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class ServerLine:
-    """One server, each field as it is shown. `note` explains the state; it is empty if the state needs no note.
-
-    `weight_share` is the server's share of the weight of all servers that are up, and `rate_share` its share of the
-    requests; both are empty if there is nothing to compare. `is_member` is False for a server of the template's own.
-    """
+    """A server's cells. The shares are percentages of the service's total, empty if there is nothing to compare."""
 
     name: str
-    place: str
+    address: str
     state: str
     mood: Mood
     note: str
     weight: str
     since: str
-    sessions: str
+    active: str
     rate: str
     errors: str
     weight_share: str = ""
@@ -123,322 +159,265 @@ class ServerLine:
 
 
 @dataclass(frozen=True, slots=True)
-class Search:
-    """The servers that a reader looks for: those whose line has all `words`, and the first `start` of them left out.
+class ServiceLines:
+    """A service's cells and servers. `found` servers match the search, and `more` follow the listed ones."""
 
-    `service` is the only service that is listed; all are if it is empty.
-    """
+    name: str
+    state: str
+    mood: Mood
+    up: str
+    route: str
+    rate: str
+    active: str
+    errors: str
+    notes: tuple[str, ...]
+    setup: str
+    is_tcp: bool
+    servers: tuple[ServerLine, ...]
+    found: int
+    more: int
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """Selects the servers that match all `words`, in `service` if one is given, skipping the first `start`."""
 
     words: tuple[str, ...] = ()
     service: str = ""
     start: int = 0
 
-    def finds(self, row: Json, service: str = "") -> bool:
-        """True if the server's line, or the name of its service, has all words, in upper or lower case."""
+    def finds(self, row: Json, service: str) -> bool:
         if not self.words:
             return True
-        texts = (
-            service,
-            row["name"],
-            f"{row.get('address')}:{row.get('port')}",
-            "leaving" if "leaving_for_s" in row else state_of(row)[0],
-            row.get("down_reason"),
-        )
-        line = " ".join(map(str, texts)).lower()
-        return all(word in line for word in self.words)
+        state = "leaving" if "leaving_for_s" in row else state_of(row)[0]
+        line = f"{service} {row['name']} {row.get('address')}:{row.get('port')} {state} {row.get('down_reason', '')}"
+        return all(word in line.lower() for word in self.words)
+
+    def finds_service(self, service: Json) -> bool:
+        name, rows = service["name"], (*service["servers"], *static_servers(service), *service["leaving"])
+        return all(word in name.lower() for word in self.words) or any(self.finds(row, name) for row in rows)
 
 
 EVERYTHING = Search()
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceLines:
-    """One service with its servers.
+def service_lines(
+    service: Json, max_servers: int, hidden: Container[Mood] = (), search: Search = EVERYTHING
+) -> ServiceLines:
+    """Return a service with at most `max_servers` servers, worst first. Those of a `hidden` mood are only counted."""
+    ejected = {row["server"] for row in service.get("ejected", ())}
+    rows = [*service["servers"], *static_servers(service)]
 
-    `found` is the number of servers that were looked for, and `more` of those that follow the listed ones. `routing`
-    says which clients reach it and which members serve it; it is empty if that is not known.
-    """
+    def mood_of(row: Json) -> Mood:
+        return Mood.OUT if "leaving_for_s" in row else Mood.WARN if row["name"] in ejected else state_of(row)[1]
 
-    name: str
-    servers: tuple[ServerLine, ...]
-    found: int
-    more: int
-    summary: str
-    routing: str = ""
-
-
-def listed_services(
-    status: Json, max_servers: int, hidden: Container[Mood] = (), search: Search = EVERYTHING
-) -> tuple[ServiceLines, ...]:
-    """Return the services with at most `max_servers` servers each: those that are down first, those that are up last.
-
-    Servers of a `hidden` mood are only counted.
-    """
-    return tuple(
-        _service(service, max_servers, hidden, search)
-        for service in status["services"]
-        if search.service in {"", service["name"]}
+    candidates = (row for row in (*rows, *service["leaving"]) if search.finds(row, service["name"]))
+    found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
+    states, static = states_in(service), {row["name"] for row in static_servers(service)}
+    up = [row for row in rows if mood_of(row) is Mood.GOOD] if len(rows) == states.total() <= MAX_WITH_SHARES else []
+    shown = found[search.start : search.start + max_servers]
+    lines = tuple(_server_line(row, up, is_static=row["name"] in static) for row in shown)
+    total = len(found) if search.words else states.total() + len(service["leaving"])
+    routing = service.get("routing")
+    return ServiceLines(
+        service["name"],
+        *service_state(service),
+        up=f"{states['up']}/{states.total()}",
+        route=_route(routing) if routing else UNKNOWN,
+        rate=_figure(service.get("rate_per_s")),
+        active=_active(service),
+        errors=_figure(service.get("errors")),
+        notes=tuple(_service_notes(service)),
+        setup=_setup(routing) if routing else "",
+        is_tcp=routing is not None and _route(routing) == routing["bind"],
+        servers=lines,
+        found=len(found),
+        more=max(0, total - search.start - len(lines)),
     )
 
 
-def _service(service: Json, max_servers: int, hidden: Container[Mood], search: Search) -> ServiceLines:
-    rows, own = service["servers"], service.get("template_servers", ())
-    finds = partial(search.finds, service=service["name"])
-    found = [
-        *((_server, row) for row in sorted(filter(finds, rows), key=_rank) if state_of(row)[1] not in hidden),
-        *((_leaving, row) for row in filter(finds, service["leaving"])),
-        *((_template_server, row) for row in filter(finds, own) if state_of(row)[1] not in hidden),
-    ]
-    shown = found[search.start : search.start + max_servers]
-    states = states_in(service)
-    total = sum(states.values())
-    shares = _Shares.of(rows if len(rows) == total else ())
-    lines = tuple(shares.add_to(line_of(row), row) for line_of, row in shown)
-    words = [f"{states.get('up', 0)} of {counted(total, 'server')} up"]
-    if service.get("sessions") is not None:
-        words += [counted(service["sessions"], "session"), f"{service['rate_per_s']}/s"]
+def _route(routing: Json) -> str:
+    """Return which requests reach a service; a TCP service has only its address."""
+    if routing.get("canary_of"):
+        return f"{routing.get('canary_percent') or 0:g}% of {routing['canary_of']}"
+    routes = [host + path for host in routing["hosts"] or [""] for path in routing.get("paths") or [""]]
+    named = ", ".join(filter(None, routes))
+    if routing["is_default"]:
+        return f"{named}, default" if named else "default route"
+    return named or str(routing["bind"])
+
+
+def _setup(routing: Json) -> str:
+    source = f"members with {_tags(routing['match'])}" if routing["match"] else "static"
+    stripped = " The path prefix is stripped." if routing.get("strip_path") else ""
+    return f"Listens on {routing['bind']}.{stripped} Servers: {source}. Algorithm: {routing['balance']}."
+
+
+def _service_notes(service: Json) -> Iterator[str]:
+    if has_too_few(service) and not is_down(service):
+        yield f"below min_servers = {service['min_servers']}"
     if service.get("waiting"):
-        words.append(f"{service['waiting']} waiting for a server")
-    if service.get("queue"):
-        words.append(f"{service['queue']} queued")
-    if service.get("errors"):
-        words.append(counted(service["errors"], "error"))
+        yield f"{counted(service['waiting'], 'request')} waiting for a server"
     if service.get("check_interval_factor", 1) > 1:
-        words.append(f"checked every {duration(service['check_interval_s'])}")
+        yield f"checked every {duration(service['check_interval_s'])}"
     if zone := service.get("zone"):
         others = [" and ".join(each or "no zone" for each in zones) for zones in zone["priorities"]]
-        words.append(", then ".join([f"prefers {zone['name']}", *(others if len(others) > 1 else ())]))
-    more = (len(found) if search.words else total + len(service["leaving"]) + len(own)) - search.start - len(lines)
-    routing = _routing(service.get("routing"))
-    return ServiceLines(service["name"], lines, len(found), max(0, more), ", ".join(words), routing)
+        yield ", then ".join([f"prefers {zone['name']}", *(others if len(others) > 1 else ())])
 
 
-def _routing(routing: Json | None) -> str:
-    """Return a phrase for the way of a service's requests."""
-    if routing is None:
-        return ""
-    hosts = [*routing["hosts"], *(["every other host"] if routing["is_default"] else [])]
-    tags = " ".join(f"{tag}={value}" for tag, value in sorted(routing["match"].items()))
-    at = f"{routing['bind']}{' for ' if hosts else ''}{', '.join(hosts)}"
-    return f"Clients at {at}. Servers: members with {tags}. Balanced by {routing['balance']}."
+def _server_line(row: Json, up: Sequence[Json], *, is_static: bool) -> ServerLine:
+    """Return a server's cells; `up` are the servers that share the traffic."""
+    if "leaving_for_s" in row:
+        since, active = duration(row["leaving_for_s"]), _figure(row["sessions"])
+        return ServerLine(row["name"], "", "leaving", Mood.OUT, "", "0", since, active, UNKNOWN, UNKNOWN)
+    state, mood = state_of(row)
+    if mood is Mood.GOOD and row.get("weight_reason") == "ejected":
+        state, mood = "ejected", Mood.WARN
+    address = row["address"] or UNKNOWN
+    line = ServerLine(
+        name=row["name"],
+        address=f"[{address}]:{row['port']}" if ":" in address else f"{address}:{row['port']}",
+        state=state,
+        mood=mood,
+        note=", ".join([*_server_notes(row, state), *(["static"] if is_static else [])]),
+        weight=str(_weight(row)),
+        since=duration(row.get("health_age_s")),
+        active=_active(row),
+        rate=_figure(row.get("rate_per_s")),
+        errors=_figure(row.get("errors")),
+        is_member=not is_static,
+    )
+    # A static server may be a backup, whose weight says nothing about its share.
+    members = [each for each in up if "kept" in each]
+    if len(members) < 2 or row not in members:
+        return line
+    weight, rate = sum(map(_weight, members)), sum(each.get("rate_per_s") or 0 for each in members)
+    return replace(line, weight_share=_share(_weight(row), weight), rate_share=_share(row.get("rate_per_s") or 0, rate))
 
 
-@dataclass(frozen=True, slots=True)
-class _Shares:
-    """The weight and the requests of all servers of a service that are up, of which each has a share."""
-
-    weight: int
-    rate: int
-
-    @classmethod
-    def of(cls, rows: Iterable[Json]) -> _Shares:
-        up = list(filter(is_up, rows))
-        if not 2 <= len(up) <= MAX_WITH_SHARES:
-            return cls(0, 0)
-        return cls(sum(map(_running_weight, up)), sum(row.get("rate_per_s") or 0 for row in up))
-
-    def add_to(self, line: ServerLine, row: Json) -> ServerLine:
-        if not self.weight or line.mood is not Mood.GOOD or not line.is_member:
-            return line
-        shares = _share(_running_weight(row), self.weight), _share(row.get("rate_per_s") or 0, self.rate)
-        return replace(line, weight_share=shares[0], rate_share=shares[1])
+def _server_notes(row: Json, state: str) -> Iterator[str]:
+    if row.get("kept"):
+        left = row.get("kept_for_s")
+        yield f"kept: {row['kept']}{'' if left is None else f' ({duration(left)} left)'}"
+    if row.get("manual_state"):
+        yield "set manually"
+    if row.get("out_by_agent"):
+        yield "set by its agent check"
+    if row.get("out_by_tracked"):
+        yield "follows a tracked server"
+    if (reason := row.get("weight_reason")) and reason != state:
+        yield reason.replace("_", " ")
+    if state == "down":
+        yield why_down(row)
 
 
-def _running_weight(row: Json) -> int:
-    """Return the weight by which HAProxy shares the requests."""
+def _active(row: Json) -> str:
+    """Return the requests in progress, and behind a plus sign the queued ones."""
+    return f"{_figure(row.get('sessions'))}{f' +{queue}' if (queue := row.get('queue')) else ''}"
+
+
+def _weight(row: Json) -> int:
     weight: int | None = row.get("running_weight")
     return row["weight"] if weight is None else weight
 
 
 def _share(part: int, whole: int) -> str:
-    return f"{100 * part / whole:.0f} %" if whole else ""
+    return f"{part / whole:.0%}" if whole else ""
 
 
-def _server(row: Json) -> ServerLine:
-    _, mood = state_of(row)
-    notes = [f"kept: {row['kept']}"] if row["kept"] else []
-    if row.get("kept_for_s") is not None:
-        notes.append(f"{duration(row['kept_for_s'])} more")
-    if row["manual_state"]:
-        notes.append("set manually")
-    if row.get("out_by_agent"):
-        notes.append("by its agent")
-    if row.get("out_by_tracked"):
-        notes.append("by the server that it tracks")
-    if reason := row.get("weight_reason"):
-        notes.append(reason.replace("_", " "))
-    if mood is Mood.BAD:
-        notes.append(why_down(row))
-    return _line(row, ", ".join(notes))
+def recent_figures(series: Json | None, slot_s: int, *, is_tcp: bool) -> tuple[str, Mood, str]:
+    """Return a service's share of 5xx responses in the last minute, its mood, and the latency.
 
-
-_RANKS = {Mood.BAD: 0, Mood.WAITING: 1, Mood.OUT: 2, Mood.GOOD: 3}
-
-
-def _rank(row: Json) -> int:
-    return _RANKS[state_of(row)[1]]
-
-
-def _template_server(row: Json) -> ServerLine:
-    return replace(_line(row, "the template's own"), is_member=False)
-
-
-def _line(row: Json, note: str) -> ServerLine:
-    state, mood = state_of(row)
-    address = row["address"] or UNKNOWN
-    host = f"[{address}]" if ":" in address else address
-    return ServerLine(
-        name=row["name"],
-        place=f"{host}:{row['port']}",
-        state=state,
-        mood=mood,
-        note=note,
-        weight=str(_running_weight(row)),
-        since=duration(row.get("health_age_s")),
-        sessions=f"{figure(row.get('sessions'))} +{row['queue']}" if row.get("queue") else figure(row.get("sessions")),
-        rate=figure(row.get("rate_per_s")),
-        errors=figure(row.get("errors")),
-    )
-
-
-def _leaving(row: Json) -> ServerLine:
-    since, sessions = duration(row["leaving_for_s"]), figure(row["sessions"])
-    return ServerLine(row["name"], "", "leaving", Mood.OUT, "", "0", since, sessions, UNKNOWN, UNKNOWN)
-
-
-# Events in words, for the page and `rosterd top`: those of one change together.
-#
-# Pure functions of the JSON of `/v1/events`. The results are plain text without markup; the caller escapes them.
-
-
-@dataclass(frozen=True, slots=True)
-class EventLine:
-    """One event: its name, its subject and fields as text, and its commands or reasons as further lines.
-
-    `details_title` says what these lines are.
+    `series` is the service's entry in `/v1/traffic`. HAProxy measures neither figure for a TCP service.
     """
-
-    name: str
-    text: str
-    is_loud: bool
-    details: tuple[str, ...]
-    details_title: str
-
-
-@dataclass(frozen=True, slots=True)
-class ChangeLines:
-    """The events of one trace in their order; `time` is the time of the last one.
-
-    `key` is unique; `trace` is empty for an event that belongs to no trace.
-    """
-
-    key: str
-    trace: str
-    time: str
-    events: tuple[EventLine, ...]
-
-
-def changes(events: Iterable[Json], max_changes: int) -> tuple[ChangeLines, ...]:
-    """Group events by trace, newest trace first, at most `max_changes` groups; an event without a trace is a group."""
-    groups: dict[str, list[Json]] = {}
-    for event in sorted(events, key=_time):
-        key = str(event.get("trace") or event.get("id"))
-        groups[key] = [*groups.pop(key, []), event]
-    return tuple(
-        ChangeLines(key, str(group[0].get("trace") or ""), _time(group[-1]), tuple(map(_event, group)))
-        for key, group in islice(reversed(groups.items()), max_changes)
+    last = -ERROR_WINDOW_S // slot_s
+    requests, errors, times = (
+        [value for value in series[key][last:] if value is not None] if series else []
+        for key in ("requests", "server_errors", "mean_ms")
     )
+    if not sum(requests) or (is_tcp and not any((*errors, *times))):
+        return UNKNOWN, Mood.GOOD, UNKNOWN
+    ratio = min(1.0, sum(errors) / sum(requests))
+    share = f"{ratio:.0%}" if not ratio or ratio >= 0.1 else f"{ratio:.1%}" if ratio >= 0.001 else "<0.1%"
+    # Without a successful request, HAProxy's mean is that of an earlier time.
+    latency = f"{times[-1] or '<1'} ms" if times and ratio < 1 else UNKNOWN
+    return share, Mood.WARN if ratio >= HIGH_ERROR_RATIO else Mood.GOOD, latency
 
 
-_ENVELOPE = frozenset({"id", "time", "level", "event", "trace"})
-_DETAILS = {"commands": "", "reasons": "", "lines_removed": "- ", "lines_added": "+ ", "waits": "", "warnings": ""}
-"""Fields that are shown as lines of their own, with the prefix of those lines."""
-
-_OMITTED = frozenset(
-    {
-        "member",
-        "node",
-        "service",
-        "server",
-        "members",
-        "pid",
-        "actions_total",
-        "reasons_total",
-        "lines_total",
-        "wake_to_plan_s",
-        *_DETAILS,
-        *_ENVELOPE,
-    }
-)
-"""Fields that are not shown as `field value`, because they are shown in another form or are of no interest."""
+# --- the balancer -----------------------------------------------------------------------------------------------
 
 
-_FIRST = ("wake_to_applied_s",)
-"""Fields that come before the others: they matter most, and a line may be clipped."""
-
-_PHRASES = {"wake_to_applied_s": "applied in", "woken_by": "triggered by"}
-"""What stands before a value in place of the field's name."""
-
-_TRIGGERS = {"agent": "Serf", "file": "an edit", "poll": "a look at HAProxy", "machine": "a change of addresses"}
-"""The triggers of a change that need another word."""
-
-_WITHOUT_NAME = frozenset({"changes", "detail", "effect", "error", "reason", "why"})
-"""Fields whose text is shown without the field's name."""
-
-
-def _time(event: Json) -> str:
-    return str(event.get("time", ""))
-
-
-def _event(event: Json) -> EventLine:
-    details = [f"{sign}{detail}" for key, sign in _DETAILS.items() for detail in _listed(event.get(key))]
-    fields = {key: event[key] for key in _FIRST if key in event} | dict(event)
-    rest = (
-        _shown(key, value) for key, value in fields.items() if key not in _OMITTED and value not in ("", None, [], ())
-    )
-    return EventLine(
-        name=str(event.get("event", UNKNOWN)),
-        text=", ".join((*_subject(event), *rest)),
-        is_loud=event.get("level") in {"warning", "error", "critical"},
-        details=tuple(details),
-        details_title="HAProxy commands" if event.get("commands") else "Details",
-    )
+def details_of(status: Json) -> Iterator[tuple[str, str]]:
+    """Yield the state of the balancer's own parts, each with a title."""
+    agent, proxy, last = status["agent"], status["haproxy"], status["last_reload"]
+    yield "HAProxy", _connection(proxy, f"version {proxy['version']}, pid {proxy['pid']}")
+    yield from (("Old worker", _old_worker(worker)) for worker in proxy.get("old_workers") or ())
+    ago = f", last {duration(last['age_s'])} ago" if last else ""
+    yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{ago}"
+    yield "Config", _configuration(status)
+    if certificates := _certificates(status):
+        yield "HTTPS", certificates
+    if status["traffic"]["error"]:
+        yield "Statistics", f"unavailable: {status['traffic']['error']}"
+    yield "Serf agent", _connection(agent, f"health score {agent['health_score']}")
+    if unmatched := _unmatched(status):
+        yield "Unmatched", f"members that match no service: {unmatched}"
+    yield "rosterd", f"version {status['version']}, pid {status['pid']}, up {duration(status['uptime_s'])}"
 
 
-def _listed(value: object) -> Sequence[object]:
-    return value if isinstance(value, list | tuple) else ()
+def errors_window(status: Json) -> str:
+    """Return since when HAProxy has counted the errors of servers."""
+    return "since start" if status["haproxy"].get("keeps_counters") else "since reload"
 
 
-def _subject(event: Json) -> Iterator[str]:
-    if "member" in event:
-        node = event.get("node")
-        yield f"{event['member']} ({node})" if node and node != event["member"] else str(event["member"])
-    if "server" in event:
-        yield f"{event['service']}/{event['server']}" if event.get("service") else str(event["server"])
-    elif event.get("service"):
-        yield str(event["service"])
-    if members := _listed(event.get("members")):
-        yield ", ".join(map(str, members))
+def _connection(row: Json, facts: str) -> str:
+    since = duration(row["state_age_s"])
+    return f"{facts}, connected for {since}" if row["reachable"] else f"unreachable for {since}: {row['error']}"
 
 
-def _shown(key: str, value: object) -> str:
-    name = _PHRASES.get(key, key.removesuffix("_s").replace("_", " "))
-    if key == "woken_by":
-        value = [_TRIGGERS.get(str(word), word) for word in _listed(value)]
-    if key.endswith("_s") and isinstance(value, int | float):
-        return f"{name} {value * 1000:.0f} ms" if value < 1 else f"{name} {value:.1f} s"
-    text = (", " if key == "changes" else " ").join(map(str, _listed(value))) or str(value)
-    return text if key in _WITHOUT_NAME else f"{name} {text}"
+def _configuration(status: Json) -> str:
+    """Return what is pending, and the digest by which two balancers can be compared."""
+    pending = {"nothing": "applied", "runtime": "runtime update pending", "reload": "reload pending"}
+    file = "" if status["file"]["in_sync"] else ", file write pending"
+    digest = status["haproxy"]["servers_digest"] or UNKNOWN
+    return f"{pending.get(status['plan']['action'], 'unknown')}{file}, servers digest {digest}"
 
 
-BALANCER_TITLES = ("Balancer", "Address", "State", "Serves", "Since", "Members", "rosterd", "HAProxy")
-"""Titles of the cells of `balancer_cells`."""
+def _old_worker(worker: Json) -> str:
+    text = f"pid {worker['pid']}, replaced {duration(worker['old_for_s'])} ago"
+    if worker["connections"] is None:
+        return f"{text}, not responding"
+    text += f", {counted(worker['connections'], 'connection')}, {counted(worker['sessions'], 'session')}"
+    for first in worker["oldest_sessions"][:1]:
+        target = "/".join(filter(None, (first["service"], first["server"])))
+        text += f", the oldest from {first['client']} to {target} for {duration(first['age_s'])}"
+    return text
 
 
-def balancer_cells(row: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the cells of a balancer's row, below `BALANCER_TITLES`; without markup."""
+def _certificates(status: Json) -> str:
+    found = status.get("certificates") or {"total": 0, "files": []}
+    dated = [row for row in found["files"] if row["expires_in_s"] is not None]
+    if not dated:
+        return "none in use" if found["total"] else ""
+    first = min(dated, key=lambda row: float(row["expires_in_s"]))
+    left_s = first["expires_in_s"]
+    expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired on {first['expires_at'][:10]}"
+    return f"{counted(found['total'], 'file')}, {first['file']} {expiry}"
+
+
+def _unmatched(status: Json) -> str:
+    found = status.get("unmatched") or {"total": 0, "members": ()}
+    shown = [f"{row['node']} ({_tags(row['tags']) or 'no such tag'})" for row in found["members"]]
+    more = found["total"] - len(shown)
+    return ", ".join([*shown, f"{more} more"] if more > 0 else shown)
+
+
+BALANCER_TITLES = ("Balancer", "Address", "State", "Digest", "Since", "Members", "rosterd", "HAProxy")
+
+
+def balancer_cells(row: Json) -> tuple[str, ...]:
     if not row["answers"]:
-        return row["name"], row["address"], "silent", *([UNKNOWN] * 5)
+        return row["name"], row["address"], "unreachable", *([UNKNOWN] * 5)
     return (
         f"{row['name']} (this one)" if row["is_self"] else row["name"],
         row["address"],

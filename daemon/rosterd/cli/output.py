@@ -1,6 +1,7 @@
-"""The commands' output for people: plain tables, and unwrapped lines in a pipe.
+"""The commands' output for people: tables and lines, coloured in a terminal and plain in a pipe.
 
-Text from the network is never interpreted as markup, and its unprintable characters are escaped.
+Text from the network is escaped. rich is not used for drawing here: it takes longer to load than a command takes to
+run, and tens of seconds for 10,000 lines.
 """
 
 from __future__ import annotations
@@ -8,50 +9,74 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Container, Iterator, Mapping, Sequence
-from shutil import get_terminal_size
-from typing import Any
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from typing import Any, TypeAlias
 
-from rosterd.api.certificates import certificates_line
-from rosterd.api.old_workers import old_workers_lines
-from rosterd.api.problems import AGENT, HAPROXY, KEPT, MANUAL_STATE, NOT_READY, severity_of, troubles_of, unmatched
-from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Mood, balancer_cells, duration, listed_services, reachability
-from rosterd.cli.styled_line import Line, fitted, joined, line, width_of
-from rosterd.cli.top_layout import service_lines, verdict_line
+from rich.cells import cell_len, set_cell_size
+
+from rosterd.api import problems, wording
+from rosterd.api.changes import mood_of, sentence
+from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
 from rosterd.escaping import escaped
 
-PIPE_WIDTH = 10_000
-"""Width in columns if standard output is no terminal, so that scripts get unwrapped lines."""
+Part: TypeAlias = tuple[str, str]
+"""A printable text and its style, such as `bold red`."""
 
-ALL = sys.maxsize
-"""Maximum number of servers printed of one service: no limit."""
+Line: TypeAlias = Sequence[Part]
+
+STYLES = {Mood.GOOD: "green", Mood.WARN: "yellow", Mood.BAD: "bold red", Mood.OUT: "cyan", Mood.WAITING: ""}
+_CODES = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33", "cyan": "36"}
+_MARKS = {Mood.WARN: "!", Mood.BAD: "!!"}
+
+_ENVELOPE = frozenset({"id", "time", "event", "level", "trace"})
 
 MAX_CHECK_TROUBLES = 3
-"""Maximum number of troubles in the line of `rosterd status --check`."""
 
-_MARKS = {"warning": "!", "error": "!!", "critical": "!!"}
 
-_TIMESTAMP_LENGTH = 23
-"""Number of characters shown of a time stamp, down to milliseconds."""
+def width_of(text: str) -> int:
+    return len(text) if text.isascii() else cell_len(text)
+
+
+def fitted(text: str, width: int) -> str:
+    """Pad the text to exactly `width` columns, or cut it with an ellipsis."""
+    needed = width_of(text)
+    return text + " " * (width - needed) if needed <= width else set_cell_size(text, width - 1) + "…"
+
+
+def plain(line: Line) -> str:
+    return "".join([text for text, _ in line])
+
+
+def print_lines(lines: Iterable[Line]) -> None:
+    """Print with colours if a terminal shows them and the user has not turned them off (no-color.org)."""
+    has_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    for line in lines:
+        print("".join(map(_coloured, line)) if has_colours else plain(line))  # noqa: T201  a command's result
+
+
+def _coloured(part: Part) -> str:
+    text, style = part
+    return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m" if style else text
+
+
+def _print_line(text: str) -> None:
+    print(escaped(text))  # noqa: T201  as above
 
 
 def print_json(answer: object) -> None:
-    """Print JSON without colours or wrapping."""
-    print(json.dumps(answer, indent=2))  # noqa: T201  standard output is where a command's result goes
+    print(json.dumps(answer, indent=2))  # noqa: T201  as above
 
 
 def print_event(event: Mapping[str, Any]) -> None:
-    """Print one event for people, without buffering."""
-    print(event_line(event), flush=True)  # noqa: T201  as above
+    """Print an event as a sentence. A pipe also gets all fields, for grep."""
+    print(event_line(event, has_fields=not sys.stdout.isatty()), flush=True)  # noqa: T201  as above
 
 
 def print_event_json(event: Mapping[str, Any]) -> None:
-    """Print one event as JSON on one line, without buffering."""
     print(json.dumps(event), flush=True)  # noqa: T201  as above
 
 
 def print_members(answer: Mapping[str, Any]) -> None:
-    """Print `/v1/members`."""
     rows: list[tuple[str, ...]] = [("NODE", "NAME", "STATUS", "SINCE", "ADDRESS", "ROLE", "TAGS")]
     for row in answer["members"]:
         shown = sorted((key, value) for key, value in row["tags"].items() if key not in ("role", "node"))
@@ -70,52 +95,90 @@ def _print_table(rows: Sequence[tuple[str, ...]]) -> None:
 
 
 def print_balancers(answer: Mapping[str, Any]) -> None:
-    """Print `/v1/balancers`: a line for each balancer, and then the differences."""
     titles = tuple(title.upper() for title in BALANCER_TITLES)
     _print_table([titles, *(tuple(map(escaped, balancer_cells(row))) for row in answer["balancers"])])
     for difference in answer["differences"]:
         _print_line(f"! {difference['text']}")
 
 
-def print_status(answer: Mapping[str, Any], hidden: Container[Mood] = ()) -> None:
-    """Print `/v1/status`: one line per fact, the servers, and the troubles last.
+def print_status(answer: Json, hidden: Container[Mood] = ()) -> None:
+    """Print the verdict, the problems, the servers and the details. Servers of a `hidden` mood are only counted."""
+    services = [wording.service_lines(each, sys.maxsize, hidden) for each in answer["services"]]
+    print_lines([verdict_line(answer), *trouble_lines(answer, {problems.KEPT, problems.MANUAL_STATE}), ()])
+    print_lines(server_table(answer, services, is_wide=True))
+    if more := sum(each.more for each in services):
+        _print_line(f"{wording.counted(more, 'more server')} not shown")
+    print_lines([(), *([(f"{title:<12}", "dim"), (escaped(text), "")] for title, text in wording.details_of(answer))])
 
-    Servers of a `hidden` mood are only counted.
+
+def print_unhealthy(answer: Json) -> None:
+    print_status(answer, {Mood.GOOD})
+
+
+def print_check(answer: Json) -> None:
+    """Print one line in the format of monitoring plugins."""
+    word = ("OK", "WARNING", "CRITICAL")[problems.severity_of(answer)]
+    found = [f"{trouble.kind}: {trouble.text}" for trouble in problems.troubles_of(answer)]
+    _print_line(f"{word}: {'; '.join([plain(verdict_line(answer)), *found[:MAX_CHECK_TROUBLES]])}")
+
+
+def verdict_line(status: Json) -> Line:
+    health, sync = problems.health_of(status), problems.sync_of(status)
+    return (escaped(health.text), STYLES[health.mood]), (", ", ""), (sync.text, STYLES[sync.mood])
+
+
+def trouble_lines(status: Json, omitted: Container[str]) -> Iterator[Line]:
+    for trouble in problems.troubles_of(status):
+        if trouble.kind not in omitted:
+            left = "" if trouble.for_s is None else f" ({duration(trouble.for_s)} left)"
+            style = STYLES[Mood.BAD if trouble.urgent else Mood.WARN]
+            yield (f"{trouble.kind}: ", style), (escaped(trouble.text) + left, "")
+
+
+def server_table(
+    status: Json,
+    services: Sequence[ServiceLines],
+    *,
+    is_wide: bool,
+    max_name: int = sys.maxsize,
+    extra: tuple[Line, Line, Mapping[str, Line]] = ((), (), {}),
+) -> Iterator[Line]:
+    """Yield two header lines, the second with each figure's time window, and each service with its servers.
+
+    `extra` are further columns for services only: their two header lines, and their cells by service. A server's
+    address and note take that room.
     """
-    agent, proxy = answer["agent"], answer["haproxy"]
-    facts = [
-        ("rosterd", f"{answer['version']}, pid {answer['pid']}, up {duration(answer['uptime_s'])}"),
-        ("agent", _side(agent, f"health score {agent['health_score']}")),
-        ("haproxy", _side(proxy, f"version {proxy['version']}, pid {proxy['pid']}")),
-        ("serves", f"servers with the digest {proxy['servers_digest'] or UNKNOWN}"),
-        ("plan", answer["plan"]["action"]),
-        ("file", "in sync" if answer["file"]["in_sync"] else "about to be written"),
-        ("reloads", f"{answer['reloads']} done, {answer['reloads_failed']} failed"),
+    header = ("SERVICE", "STATE", "SINCE", "WEIGHT", "FAILURES", "ACTIVE", "REQ/S")
+    windows = ("  SERVER", "", "", "", wording.errors_window(status), "now", "1 s")
+    rows: list[tuple[Sequence[str], str, str, Line]] = [
+        (header, "dim", "dim", [*extra[0], ("ROUTE", "dim")]),
+        (windows, "dim", "dim", [*extra[1], ("ADDRESS" if not extra[1] else "", "dim")]),
     ]
-    facts += [("old", f"worker {line}") for line in old_workers_lines(answer)]
-    if certificates := certificates_line(answer):
-        facts.append(("https", certificates))
-    if others := unmatched(answer):
-        facts.append(("others", f"without a service: {others}"))
-    _print_styled(joined((line(f"{'state':<9}"), verdict_line(answer))))
-    for name, fact in facts:
-        _print_line(f"{name:<9}{fact}")
-    for each in service_lines(listed_services(answer, ALL, hidden), _width()):
-        _print_styled(each)
-    for text in _trouble_lines(answer):
-        _print_line(text)
+    for each in services:
+        cells = each.name, f"{each.state} {each.up}", "", "", each.errors, each.active, each.rate
+        rest = [*extra[2].get(each.name, ()), (escaped(", ".join((each.route, *each.notes))), "")]
+        rows.append((cells, "bold", STYLES[each.mood], rest))
+        for one in each.servers:
+            cells = f"  {one.name}", one.state, one.since, one.weight, one.errors, one.active, one.rate
+            rows.append((cells, "", STYLES[one.mood], [(escaped(_about(one, is_wide=is_wide)), "")]))
+    shown = [[escaped(cell) for cell in (cells if is_wide else (*cells[:2], *cells[5:]))] for cells, *_ in rows]
+    widths = [max(map(width_of, column)) for column in zip(*shown, strict=True)]
+    for (name, state, *figures), (_, name_style, style, rest_of_line) in zip(shown, rows, strict=True):
+        numbers = "".join(f" {text:>{width}}" for text, width in zip(figures, widths[2:], strict=True))
+        yield (
+            (f"{fitted(name, min(widths[0], max_name))}  ", name_style),
+            (fitted(state, widths[1]), style),
+            (f"{numbers}  ", "dim" if style == "dim" else ""),
+            *rest_of_line,
+        )
 
 
-def print_unhealthy(answer: Mapping[str, Any]) -> None:
-    """Print `/v1/status` without the servers that are up."""
-    print_status(answer, frozenset({Mood.GOOD}))
-
-
-def print_check(answer: Mapping[str, Any]) -> None:
-    """Print one line as monitoring plugins do: the word of the exit code, and what holds."""
-    words = {0: "OK", 1: "WARNING", 2: "CRITICAL"}[severity_of(answer)]
-    found = [f"{trouble.kind}: {trouble.text}" for trouble in troubles_of(answer)]
-    _print_line(f"{words}: {'; '.join([verdict_line(answer).plain, *found[:MAX_CHECK_TROUBLES]])}")
+def _about(server: ServerLine, *, is_wide: bool) -> str:
+    """Return a server's address and note. A narrow terminal cuts the end, so there the note comes first."""
+    texts = (
+        (server.address, server.note) if is_wide else (server.note.replace("health check failed: ", ""), server.address)
+    )
+    return "  ".join(filter(None, texts))
 
 
 def print_states(answer: Mapping[str, Any]) -> None:
@@ -184,45 +247,16 @@ def print_plan(answer: Mapping[str, Any]) -> None:
         _print_line(f"refused by HAProxy: {text}")
 
 
-def event_line(event: Mapping[str, Any]) -> str:
-    """Return an event as one line: time, name, trace and fields, with unprintable characters escaped."""
-    rest = {key: value for key, value in event.items() if key not in ("id", "time", "event", "level", "trace")}
-    mark = _MARKS.get(event.get("level", ""), " ")
-    fields = " ".join(f"{key}={_shown(value)}" for key, value in rest.items())
-    clock = str(event.get("time", ""))[:_TIMESTAMP_LENGTH].replace("T", " ")
-    return escaped(f"{clock:<23} {mark} {event['event']:<21} {event.get('trace', '-'):<9} {fields}").rstrip()
+def event_line(event: Json, *, has_fields: bool = True) -> str:
+    clock = str(event.get("time", ""))[:23].replace("T", " ")
+    head = f"{clock:<23} {_MARKS.get(mood_of(event), ''):<2} {event['event']:<21}"
+    if not has_fields:
+        return escaped(f"{head} {sentence(event)}")
+    rest = (f"{key}={_shown(value)}" for key, value in event.items() if key not in _ENVELOPE)
+    return escaped(f"{head} {event.get('trace', '-'):<9} {sentence(event)}  {' '.join(rest)}").rstrip()
 
 
 def _shown(value: object) -> str:
     """Return a value as JSON, but a single word without quotes."""
     is_word = isinstance(value, str) and value.isprintable() and value and not set(value) & {" ", '"', "="}
     return str(value) if is_word else json.dumps(value, ensure_ascii=False)
-
-
-def _side(row: Mapping[str, Any], fine: str) -> str:
-    return f"{reachability(row)}, {fine}" if row["reachable"] else f"{reachability(row)}: {row['error']}"
-
-
-_SHOWN_ELSEWHERE = frozenset({AGENT, HAPROXY, NOT_READY, KEPT, MANUAL_STATE})
-"""Kinds of trouble that the facts or the table show."""
-
-
-def _trouble_lines(answer: Mapping[str, Any]) -> Iterator[str]:
-    for trouble in troubles_of(answer):
-        if trouble.kind not in _SHOWN_ELSEWHERE:
-            more = "" if trouble.for_s is None else f" for {duration(trouble.for_s)} more"
-            yield f"{trouble.kind}: {trouble.text}{more}"
-
-
-def _width() -> int:
-    return get_terminal_size().columns if sys.stdout.isatty() else PIPE_WIDTH
-
-
-def _print_styled(text: Line) -> None:
-    """Print a line, in colours where a terminal shows them and the user has not refused them (no-color.org)."""
-    has_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
-    print(text.coloured() if has_colours else text.plain)  # noqa: T201  as above
-
-
-def _print_line(text: str) -> None:
-    print(escaped(text))  # noqa: T201  as above

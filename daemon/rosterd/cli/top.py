@@ -1,11 +1,9 @@
 """`rosterd top`: services, servers, traffic and the last changes in a terminal, refreshed at intervals.
 
-This module fetches the status and draws it; `top_layout.py` makes the lines. Rules:
-
-- If the daemon does not answer, the error is shown beside the last status, and the next refresh tries again.
+- While the daemon is unreachable, the last status stays on the screen with the error.
 - The terminal may be resized, and the command suspended, at any time.
 - At the end, whatever its cause, the terminal is restored: cursor, echo and the screen from before.
-- Without a terminal, `--count` complete pictures (by default one) are printed, `--interval` seconds apart.
+- Without a terminal, `--count` complete frames (by default one) are printed, `--interval` seconds apart.
 """
 
 from __future__ import annotations
@@ -17,31 +15,62 @@ import sys
 import termios
 import time
 import tty
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from math import ceil
 from pathlib import Path
 from shutil import get_terminal_size
 from threading import Thread
-from typing import Any
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 from rich.text import Text
 
 from rosterd.admin.client import ask
-from rosterd.cli.output import PIPE_WIDTH
+from rosterd.api import problems, wording
+from rosterd.api.changes import changes
+from rosterd.api.wording import Json, Mood, ServiceLines, counted
+from rosterd.cli.output import (
+    STYLES,
+    Line,
+    Part,
+    fitted,
+    plain,
+    print_lines,
+    server_table,
+    trouble_lines,
+    verdict_line,
+    width_of,
+)
 from rosterd.cli.queries import AdminAddress, admin_of
-from rosterd.cli.styled_line import Line
-from rosterd.cli.top_layout import LastAnswer, picture, with_others
 from rosterd.errors import DaemonUnreachable
+from rosterd.escaping import escaped
 
 READ_EVENTS = 100
-"""Number of the newest events that are fetched."""
 
 MAX_ROWS = 300
-"""Maximum number of servers that are fetched: more than a terminal shows, since its height may change."""
+"""Servers fetched of each kind: more than a terminal has lines."""
+
+UNLIMITED = 1_000_000
+WIDE = 120
+"""From this width on, all columns are shown."""
+
+BARS = "▁▂▃▄▅▆▇█"
+
+
+@dataclass(frozen=True, slots=True)
+class LastAnswer:
+    """The daemon's last responses, received at `at`. `error` says why it is unreachable now."""
+
+    admin: AdminAddress
+    at: str = ""
+    status: Json | None = None
+    events: Sequence[Json] = ()
+    traffic: Json | None = None
+    error: str = ""
 
 
 def run(settings_file: Path | None, interval_s: float, count: int | None) -> int:
@@ -59,57 +88,152 @@ def run(settings_file: Path | None, interval_s: float, count: int | None) -> int
     return 0
 
 
-def whole_status(admin: AdminAddress) -> Mapping[str, Any]:
-    """Return the status with all servers. Raises DaemonUnreachable."""
+def whole_status(admin: AdminAddress) -> Json:
     return ask(admin, "/v1/status")
 
 
-def first_servers(admin: AdminAddress) -> Mapping[str, Any]:
-    """Return the status with more servers than a terminal has lines, the unhealthy ones first.
-
-    Raises:
-        DaemonUnreachable: the daemon does not answer.
-    """
+def first_servers(admin: AdminAddress) -> Json:
+    """Return the status with the first unhealthy and the first healthy servers."""
     unhealthy = ask(admin, f"/v1/status?state=unhealthy&limit={MAX_ROWS}")
     return with_others(unhealthy, ask(admin, f"/v1/status?state=up&limit={MAX_ROWS}"))
 
 
-def refresh(last: LastAnswer, read: Callable[[AdminAddress], Mapping[str, Any]] = whole_status) -> LastAnswer:
-    """Return a new snapshot from the daemon; if the daemon does not answer, the last one with the error."""
+def with_others(status: Json, others: Json) -> Json:
+    """Add the servers of another page to a status, each once."""
+    pages = [{service["name"]: service["servers"] for service in page["services"]} for page in (others, status)]
+    services = []
+    for service in status["services"]:
+        rows = {row["name"]: row for page in pages for row in page.get(service["name"], ())}
+        services.append({**service, "servers": list(rows.values())})
+    return {**status, "services": services}
+
+
+def refresh(last: LastAnswer, read: Callable[[AdminAddress], Json] = whole_status) -> LastAnswer:
+    """Return a new snapshot from the daemon; if it is unreachable, the last one with the error."""
     try:
         status = read(last.admin)
     except DaemonUnreachable as error:
         return replace(last, error=str(error))
-    events: Sequence[Mapping[str, Any]] = ()
+    events: Sequence[Json] = ()
     with suppress(DaemonUnreachable, KeyError):  # the daemon ended meanwhile, or is an older one without events
         events = ask(last.admin, f"/v1/events?limit={READ_EVENTS}")["events"]
-    traffic: Mapping[str, Any] | None = None
+    traffic: Json | None = None
     with suppress(DaemonUnreachable):
         traffic = ask(last.admin, "/v1/traffic")
     return LastAnswer(last.admin, datetime.now(UTC).strftime("%H:%M:%S"), status, events, traffic)
 
 
 def _print_pictures(snapshot: LastAnswer, console: Console, interval_s: float, count: int) -> LastAnswer:
-    """Print `count` pictures; in a pipe the lines are not clipped."""
-    width = get_terminal_size().columns if console.is_terminal else PIPE_WIDTH
+    width = get_terminal_size().columns if console.is_terminal else UNLIMITED
     for number in range(count):
         if number:
             time.sleep(interval_s)
-            console.print()
+            print_lines([()])
         snapshot = refresh(snapshot)
         if snapshot.status is not None or count > 1:
-            _print(console, picture(snapshot, width))
+            print_lines(picture(snapshot, width))
+            sys.stdout.flush()
     return snapshot
 
 
-def _print(console: Console, lines: Iterable[Line]) -> None:
-    for each in lines:
-        console.print(text_of(each), no_wrap=True, crop=False, overflow="ignore")
+# --- the layout -------------------------------------------------------------------------------------------------
 
 
-def text_of(drawn: Line) -> Text:
-    """Return a line as rich draws it."""
-    return Text.assemble(*drawn.parts)
+def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[Line]:
+    """Return a frame that fits the terminal. Problems get at most a sixth of it, and changes at least an eighth."""
+    status = snapshot.status
+    head: list[Line] = [[("rosterd", "bold")]]
+    if status is not None:
+        address = escaped(status["agent"].get("address") or "")
+        head = [[*head[0], (f" {address}  ", ""), *verdict_line(status), (f"  {snapshot.at} UTC", "dim")]]
+    if snapshot.error:
+        older = "" if status is None else f" Showing data from {snapshot.at} UTC."
+        head.append([(f"{escaped(snapshot.error)}.{older}", STYLES[Mood.BAD])])
+    if status is None:
+        return [_clipped(line, width) for line in head[:height]]
+    troubles = list(trouble_lines(status, {problems.DOWN, problems.KEPT, problems.MANUAL_STATE}))
+    if len(troubles) > (most := max(2, height // 6)):
+        troubles[most - 1 :] = [[(f"and {len(troubles) - most + 1} more problems: see rosterd status", "dim")]]
+    recent: list[Line] = [
+        [
+            (f"{escaped(each.time[11:19])} ", "dim"),
+            (escaped(each.text), "" if each.mood is Mood.GOOD else STYLES[each.mood]),
+        ]
+        for each in changes(snapshot.events, height)
+    ]
+    room = height - len(head) - len(troubles) - min(len(recent), height // 8)
+    lines = [*head, *troubles, *_table(status, snapshot.traffic, width, room)]
+    gap: list[Line] = [()] if recent and height - len(lines) > height // 8 else []
+    return [_clipped(line, width) for line in [*lines, *gap, *recent][:height]]
+
+
+def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Line]:
+    services, left_out = _fitting(status["services"], room - 2)
+    series = {each["name"]: each for each in traffic["services"]} if traffic else {}
+    slot_s, bars = traffic["slot_s"] if traffic else 1, 30 if width >= WIDE else 10
+    cells: dict[str, Line] = {}
+    for each in services:
+        errors, mood, latency = wording.recent_figures(series.get(each.name), slot_s, is_tcp=each.is_tcp)
+        requests = series[each.name]["requests"][-wording.SPARKLINE_S // slot_s :] if each.name in series else []
+        latency = wording.UNKNOWN if each.mood is Mood.BAD else latency
+        style = STYLES[mood] if mood is Mood.WARN else ""
+        cells[each.name] = (f"{errors:>5}", style), (f" {latency:>8}  ", ""), (f"{_sparkline(requests, bars)} ", "cyan")
+    titles = [(f"{'5XX':>5} {'LATENCY':>8}  {'REQUESTS':<{bars}} ", "dim")]
+    windows = [(f"{'1 min':>5} {'1024 req':>8}  5 min", "dim")]
+    extra = titles, windows, cells
+    lines = list(server_table(status, services, is_wide=width >= WIDE, max_name=max(8, width // 4), extra=extra))
+    return [*lines, [(f"not shown: {left_out}", "dim")]] if left_out else lines
+
+
+def _fitting(services: Sequence[Json], room: int) -> tuple[Sequence[ServiceLines], str]:
+    """Return the services and servers that fit into `room` lines, and what is left out.
+
+    Lines go to unhealthy services, their failed servers, the other services, and then evenly to the other servers.
+    """
+    every = [wording.service_lines(each, room) for each in services]
+    wanted: list[tuple[int, int, int, int]] = []  # priority, service first, turn, and number of the service
+    for number, each in enumerate(every):
+        is_failing = each.mood in {Mood.BAD, Mood.WARN}
+        wanted.append((0 if is_failing else 2, 0, each.mood is not Mood.BAD, number))
+        for turn, server in enumerate(each.servers):
+            has_failed = server.mood in {Mood.BAD, Mood.WARN} and is_failing
+            wanted.append((1 if has_failed and turn < 3 else 3, server.mood is Mood.GOOD, turn, number))
+    servers = sum(len(each.servers) + each.more for each in every)
+    if len(every) + servers <= min(room, len(wanted)):
+        return every, ""
+    lines = Counter(number for *_, number in sorted(wanted)[: max(0, room - 1)])
+    order = lines if len(lines) < len(every) else sorted(lines)
+    shown = [replace(every[number], servers=every[number].servers[: lines[number] - 1]) for number in order]
+    missing = {"service": len(every) - len(shown), "server": servers - sum(len(each.servers) for each in shown)}
+    return shown, ", ".join(counted(number, noun) for noun, number in missing.items() if number)
+
+
+def _sparkline(requests: Sequence[int | None], width: int) -> str:
+    """Return `width` bars, each for the mean of some slots; a gap where nothing is known."""
+    step = max(1, len(requests) // width)
+    groups = ([n for n in requests[start : start + step] if n is not None] for start in range(0, len(requests), step))
+    means = [sum(group) / len(group) if group else None for group in groups]
+    peak = max((mean or 0 for mean in means), default=0) or 1
+    return "".join(" " if mean is None else BARS[ceil(mean / peak * (len(BARS) - 1))] for mean in means).rjust(width)
+
+
+def _clipped(line: Line, width: int) -> Line:
+    if width_of(plain(line)) <= width:
+        return line
+    parts: list[Part] = []
+    for text, style in line:
+        if width_of(text) >= width:
+            return [*parts, (fitted(f"{text} ", width), style)]
+        parts.append((text, style))
+        width -= width_of(text)
+    return parts
+
+
+# --- the live view ----------------------------------------------------------------------------------------------
+
+
+def text_of(line: Line) -> Text:
+    return Text.assemble(*line)
 
 
 class _Canvas:
@@ -138,7 +262,7 @@ async def _draw_in_terminal(snapshot: LastAnswer, console: Console, interval_s: 
         for task in done:
             task.result()
     if count is not None:
-        _print(console, picture(canvas.snapshot, console.width))
+        print_lines(picture(canvas.snapshot, console.width))
     return canvas.snapshot
 
 
@@ -153,7 +277,7 @@ async def _refresh_repeatedly(canvas: _Canvas, draw: Callable[[], None], interva
 
 
 async def _refreshed(last: LastAnswer) -> LastAnswer:
-    """Refresh in a thread; a key ends the command while the daemon does not answer."""
+    """Refresh in a thread, so keys work while the daemon hangs."""
     loop = asyncio.get_running_loop()
     done: asyncio.Future[LastAnswer] = loop.create_future()
 

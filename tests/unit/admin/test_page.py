@@ -106,7 +106,7 @@ def test_each_of_thousands_of_servers_can_be_reached() -> None:
 def services_of(status: Mapping[str, object], **query: str) -> list[str | None]:
     """Return the services listed by a request."""
     tags = Tags(render(status, [], NOW, search=search_in(query))).found
-    return [attributes["data-key"] for _, attributes in tags if attributes.get("class") == "service"]
+    return [attributes["data-key"] for _, attributes in tags if (attributes.get("class") or "").startswith("service ")]
 
 
 MANY_SERVICES = [f"s{number:03}" for number in range(2 * MAX_SERVICES + 5)]
@@ -138,8 +138,8 @@ def test_time_of_another_day_has_its_date() -> None:
     """The time of day alone would be misleading."""
     yesterday = {**event(1, "x.y"), "time": "2026-11-24T09:08:07.5Z"}
     text = render(quiet(), [event(2, "a.b"), yesterday], NOW)
-    assert ">16:00:02 UTC<" in text
-    assert ">2026-11-24 09:08:07 UTC<" in text
+    assert ">16:00:02<" in text
+    assert ">2026-11-24 09:08:07<" in text
 
 
 @pytest.mark.parametrize(
@@ -179,5 +179,5 @@ def test_page_has_a_table_of_all_balancers() -> None:
     text = render(quiet(), [], NOW, Beside(balancers=balancers()))
     assert Tags(text).open == []
     assert "lb-2 serves other servers of web than lb-1, for 12 s" in text
-    assert '<td role="cell" data-label="State">silent</td>' in text
+    assert '<td role="cell" data-label="State">unreachable</td>' in text
     assert 'id="balancers"' not in render(quiet(), [], NOW)

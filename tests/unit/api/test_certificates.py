@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.api.certificates import MAX_FILES, certificates_answer, certificates_line
 from rosterd.api.problems import Trouble, troubles_of
+from rosterd.api.status import MAX_FILES, certificates_answer
+from rosterd.api.wording import details_of
 from rosterd.certificates.changes import CertificateFile
 from tests.page.scenes import quiet, service
 
@@ -56,7 +57,7 @@ def test_thousands_of_files_are_counted_and_not_listed() -> None:
     ],
 )
 def test_line_has_the_certificate_that_expires_first(files: tuple[CertificateFile, ...], line: str) -> None:
-    assert certificates_line(status_with(*files)) == line
+    assert dict(details_of(status_with(*files))).get("HTTPS", "") == line
 
 
 def test_certificate_is_a_trouble_before_it_expires() -> None:

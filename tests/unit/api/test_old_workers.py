@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.api.old_workers import MAX_SESSIONS, old_workers_answer, old_workers_lines
 from rosterd.api.schema import OldWorker as OldWorkerAnswer
+from rosterd.api.status import MAX_SESSIONS, old_workers_answer
+from rosterd.api.wording import details_of
 from rosterd.proxy.runtime_api.master import OldWorker
+from tests.page.scenes import quiet
 from tests.support.reports import OLD_WORKER
 
 
@@ -19,7 +21,9 @@ def answer(worker: OldWorker) -> OldWorkerAnswer:
 
 def lines(*workers: OldWorker) -> tuple[str, ...]:
     """Return the lines for these workers."""
-    return old_workers_lines({"haproxy": {"old_workers": old_workers_answer(workers, 100.0)}})
+    status = quiet()
+    proxy = {**status["haproxy"], "old_workers": old_workers_answer(workers or None, 100.0)}
+    return tuple(text for title, text in details_of({**status, "haproxy": proxy}) if title == "Old worker")
 
 
 def test_longest_session_is_listed_first() -> None:
@@ -38,10 +42,10 @@ def test_status_lists_only_some_sessions_of_thousands() -> None:
     [
         (
             OLD_WORKER,
-            "pid 98, old for 60 s, 3 connections, 2 sessions, the oldest from 192.0.2.8:50002 to nodes for 60 min",
+            "pid 98, replaced 60 s ago, 3 connections, 2 sessions, the oldest from 192.0.2.8:50002 to nodes for 60 min",
         ),
-        (replace(OLD_WORKER, connections=1, sessions=()), "pid 98, old for 60 s, 1 connection, 0 sessions"),
-        (replace(OLD_WORKER, connections=None, sessions=None), "pid 98, old for 60 s, does not answer"),
+        (replace(OLD_WORKER, connections=1, sessions=()), "pid 98, replaced 60 s ago, 1 connection, 0 sessions"),
+        (replace(OLD_WORKER, connections=None, sessions=None), "pid 98, replaced 60 s ago, not responding"),
     ],
 )
 def test_line_has_the_session_that_keeps_the_worker_running(worker: OldWorker, text: str) -> None:
@@ -49,6 +53,5 @@ def test_line_has_the_session_that_keeps_the_worker_running(worker: OldWorker, t
 
 
 def test_daemon_that_does_not_know_its_old_workers_has_no_line() -> None:
-    """The same holds for an older version without this field in its status."""
     assert old_workers_answer(None, 100.0) is None
-    assert old_workers_lines({"haproxy": {"old_workers": None}}) == old_workers_lines({"haproxy": {}}) == ()
+    assert lines() == ()

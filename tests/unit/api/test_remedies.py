@@ -46,10 +46,10 @@ def test_every_trouble_of_a_status_has_a_remedy() -> None:
         "full": "rosterd explain nodes",
         "down": "rosterd explain web-1",
         "kept": "rosterd explain web-2",
-        "manual state": "rosterd explain web-9",
+        "manual override": "rosterd explain web-9",
         "not serving": "rosterd explain web",
-        "spills over": "rosterd explain web",
-        "checks ignored": "rosterd explain web",
+        "spillover": "rosterd explain web",
+        "panic mode": "rosterd explain web",
         "ejected": "rosterd explain web-7",
     }
 

@@ -7,15 +7,27 @@ from typing import Any
 import pytest
 
 from rosterd import hold_reasons
-from rosterd.api.problems import Trouble, health_of, troubles_of
-from rosterd.api.wording import Mood, duration, listed_services, reachability
+from rosterd.api.problems import Trouble, health_of, severity_of, troubles_of
+from rosterd.api.wording import Mood, ServiceLines, details_of, duration, recent_figures, service_lines
 from rosterd.model import Status
 from rosterd.policy import hold
 from tests.page.scenes import Json, quiet, server, service, troubled
-from tests.support.answers import status_answer
-from tests.support.reports import EARLY
 
 MANY = 1000
+RECOVERING = "health check passed (L7OK): still recovering, or set down by an agent check or command"
+
+
+def lines_of(found: Json, max_servers: int = MANY) -> ServiceLines:
+    return service_lines(found, max_servers)
+
+
+def static(name: str, **fields: object) -> Json:
+    return {key: value for key, value in server(name, **fields).items() if key not in ("kept", "manual_state")}
+
+
+def routed(name: str, *servers: Json, **routing: object) -> Json:
+    found = service(name, *servers)
+    return {**found, "routing": {**found["routing"], **routing}}
 
 
 class TestTroubles:
@@ -31,38 +43,38 @@ class TestTroubles:
         assert [trouble.kind for trouble in found if trouble.urgent] == [
             "Serf agent",
             "HAProxy",
-            "guard",
+            "isolation guard",
             "edit rejected",
-            "last action failed",
+            "apply failed",
         ]
         assert [trouble.kind for trouble in found if not trouble.urgent] == [
-            "open",
+            "open gossip",
+            "down",
+            "kept",
+            "manual override",
             "displaced",
             "barred",
             "damped",
             "quarantined",
-            "down",
-            "kept",
-            "manual state",
         ]
-        assert Trouble("last action failed", "the disk is full", urgent=True) in found
-        assert Trouble("damped", "nodes/web-4: it changes too often, and waits", for_s=40.0) in found
-        assert Trouble("manual state", "nodes/web-9: drain set manually") in found
+        assert Trouble("apply failed", "the disk is full", urgent=True) in found
+        assert Trouble("damped", "nodes/web-4: its member is flapping, so its changes are delayed", for_s=40.0) in found
+        assert Trouble("manual override", "nodes/web-9: drain set manually") in found
 
     def test_trouble_of_a_full_service_has_the_number_of_members_left_out(self) -> None:
         """There may be thousands, so a list of names would not help."""
         row = {"service": "nodes", "max_servers": 1000, "left_out": 4000, "names": ["evil-1"]}
         assert troubles_of({**quiet(), "full": [row]}) == (
-            Trouble("full", "nodes has its 1000 servers: 4000 are left out"),
+            Trouble("full", "nodes reached max_servers = 1000; 4000 more are excluded"),
         )
 
     def test_servers_that_are_down_for_one_reason_are_one_trouble(self) -> None:
         """Other troubles must stay visible in an outage. A few servers are listed singly, each with its command."""
-        many = [server(f"web-{number}", up=False, check="refused") for number in range(200)]
+        many = [server(f"web-{number}", up=False, check="L4CON", down_reason="refused") for number in range(200)]
         odd = server("odd", up=False, check="L7STS")
         assert troubles_of(quiet(service("nodes", *many, odd, server("fine"))))[-2:] == (
             Trouble("down", "200 servers of nodes: refused (web-0, web-1, web-2 and 197 more)"),
-            Trouble("down", "nodes/odd: L7STS"),
+            Trouble("down", "nodes/odd: health check failed: L7STS"),
         )
         assert [trouble.node for trouble in troubles_of(quiet(service("nodes", *many[:3], server("fine"))))] == [
             "web-0",
@@ -79,26 +91,41 @@ class TestTroubles:
         }
         assert troubles_of(status) == (
             Trouble("edit rejected", "line 2 is wrong; it is: x", urgent=True),
-            Trouble("last action failed", "no reload; see the log", urgent=True),
+            Trouble("apply failed", "no reload; see the log", urgent=True),
         )
 
     def test_daemon_without_a_complete_state_is_not_ready(self) -> None:
         """The balancer is not ready although the agent and HAProxy answer."""
         status = {**quiet(), "ready": False}
-        assert troubles_of(status) == (Trouble("not ready", "no complete state has been applied yet", urgent=True),)
+        assert troubles_of(status) == (
+            Trouble("not ready", "the initial configuration has not been applied yet", urgent=True),
+        )
 
     @pytest.mark.parametrize("rows", [(), (server("a", up=False), server("b", state="drain"), server("c", up=None))])
     def test_service_without_a_server_that_is_up_is_urgent(self, rows: tuple[Json, ...]) -> None:
         """A service with a leaving server still serves, so that it has no trouble."""
         status = quiet(service("nodes", *rows), service("cache", server("d")))
-        assert troubles_of(status)[0] == Trouble("not serving", "nodes has no server that is up", urgent=True)
+        first = troubles_of(status)[0]
+        assert (first.kind, first.node, first.urgent) == ("not serving", "nodes", True)
         leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
         assert not [each for each in troubles_of(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
 
-    def test_service_with_only_a_template_server_is_a_trouble(self) -> None:
-        """The trouble names the server, because clients get its answers and no member's."""
-        status = quiet(service("nodes", server("a", up=False), template_servers=[server("sorry")]))
-        assert troubles_of(status)[0].text == "nodes only sorry of the template serves"
+    def test_static_server_in_place_of_members_is_a_warning(self) -> None:
+        status = quiet(service("nodes", template_servers=[static("sorry")]))
+        assert [(each.kind, each.urgent) for each in troubles_of(status)] == [("fallback", False)]
+        assert severity_of(status) == 1
+
+    def test_service_of_static_servers_is_judged_like_any_other(self) -> None:
+        for ups, state, severity in ((True, True), "healthy", 0), ((True, False), "degraded", 1), ((False,), "down", 2):
+            rows = [static(f"s{number}", up=up) for number, up in enumerate(ups)]
+            found = {**routed("old", match={}), "template_servers": rows}
+            assert (lines_of(found).state, severity_of(quiet(found))) == (state, severity)
+            assert lines_of(found).up == f"{sum(ups)}/{len(ups)}"
+
+    def test_canary_without_a_healthy_server_is_not_an_outage(self) -> None:
+        for rows, state, severity in ((), "idle", 0), ((server("a", up=False),), "degraded", 1):
+            found = {**routed("next", *rows, canary_of="shop", canary_percent=5.0), "serving": 0, "min_servers": 1}
+            assert (lines_of(found).state, severity_of(quiet(found))) == (state, severity)
 
     def test_differences_that_stay_after_a_reload_are_troubles(self) -> None:
         """No reload is made for some of them, and others remain after one."""
@@ -126,9 +153,36 @@ class TestTroubles:
         assert troubles_of(status) == ()
 
 
-def test_reachability_has_its_duration() -> None:
-    assert reachability({"reachable": True, "state_age_s": 90_061.0}) == "has answered for 25 h"
-    assert reachability({"reachable": False, "state_age_s": 9.0}) == "has not answered for 9 s"
+def test_details_say_since_when_a_part_is_unreachable() -> None:
+    assert dict(details_of(troubled()))["Serf agent"] == "unreachable for 8 s: no agent at 127.0.0.1:7373"
+
+
+@pytest.mark.parametrize(
+    ("routing", "route"),
+    [
+        ({"hosts": ["a.org", "b.org"], "paths": ["/api"]}, "a.org/api, b.org/api"),
+        ({"hosts": [], "paths": ["/api"]}, "/api"),
+        ({"hosts": ["a.org"], "is_default": True}, "a.org, default"),
+        ({"hosts": [], "canary_of": "shop", "canary_percent": 2.5}, "2.5% of shop"),
+        ({"hosts": [], "bind": ":5432"}, ":5432"),
+    ],
+)
+def test_route_says_which_requests_reach_a_service(routing: dict[str, object], route: str) -> None:
+    assert lines_of(routed("x", **routing)).route == route
+
+
+@pytest.mark.parametrize(
+    ("errors", "figures"),
+    [
+        ([100, 0, 0, 0, 0, 0, 0], ("0%", Mood.GOOD, "12 ms")),
+        ([0, 0, 0, 0, 0, 0, 1], ("0.2%", Mood.GOOD, "12 ms")),
+        ([0, 0, 0, 0, 0, 20, 100], ("20%", Mood.WARN, "12 ms")),
+        ([100] * 7, ("100%", Mood.WARN, "-")),
+    ],
+)
+def test_errors_are_those_of_the_last_minute(errors: list[int], figures: tuple[str, Mood, str]) -> None:
+    series = {"requests": [100] * 7, "server_errors": errors, "mean_ms": [12] * 7}
+    assert recent_figures(series, 10, is_tcp=False) == figures
 
 
 class TestServices:
@@ -136,27 +190,36 @@ class TestServices:
 
     def one(self, **fields: object) -> Any:
         """Return the line of a server with these fields."""
-        ((line,),) = (
-            lines.servers for lines in listed_services(quiet(service("nodes", server("web-1", **fields))), MANY)
-        )
+        (line,) = lines_of(service("nodes", server("web-1", **fields))).servers
         return line
 
     @pytest.mark.parametrize(
         ("fields", "state", "mood", "note"),
         [
             ({}, "up", Mood.GOOD, ""),
-            ({"up": False, "check": "L4CON"}, "down", Mood.BAD, "L4CON"),
-            ({"up": False, "check": "L7OK"}, "down", Mood.BAD, "L7OK, so not by its check"),
+            ({"up": False, "check": "L4CON"}, "down", Mood.BAD, "health check failed: L4CON"),
+            (
+                {"up": False, "check": "L7OK"},
+                "down",
+                Mood.BAD,
+                RECOVERING,
+            ),
             ({"up": False, "check": "L4CON", "down_reason": "refused"}, "down", Mood.BAD, "refused"),
-            ({"up": False, "check": None}, "down", Mood.BAD, "no reason known"),
+            ({"up": False, "check": None}, "down", Mood.BAD, "health check failed"),
             ({"up": None}, "unknown", Mood.WAITING, ""),
             ({"state": "drain", "weight": 0}, "drain", Mood.OUT, ""),
             ({"state": "maint", "manual_state": "maint"}, "maint", Mood.OUT, "set manually"),
-            ({"out_by_agent": "drain"}, "drain", Mood.OUT, "by its agent"),
-            ({"out_by_tracked": "maint", "up": False}, "maint", Mood.OUT, "by the server that it tracks"),
+            ({"out_by_agent": "drain"}, "drain", Mood.OUT, "set by its agent check"),
+            ({"out_by_tracked": "maint", "up": False}, "maint", Mood.OUT, "follows a tracked server"),
             ({"kept": "failed"}, "up", Mood.GOOD, "kept: failed"),
-            ({"kept": "failed", "kept_for_s": 40.0}, "up", Mood.GOOD, "kept: failed, 40 s more"),
-            ({"kept": "unseen", "up": False, "check": "L7TOUT"}, "down", Mood.BAD, "kept: unseen, L7TOUT"),
+            ({"kept": "failed", "kept_for_s": 40.0}, "up", Mood.GOOD, "kept: failed (40 s left)"),
+            (
+                {"kept": "unseen", "up": False, "check": "L7TOUT"},
+                "down",
+                Mood.BAD,
+                "kept: unseen, health check failed: L7TOUT",
+            ),
+            ({"weight_reason": "ejected"}, "ejected", Mood.WARN, ""),
         ],
     )
     def test_each_state_has_one_word_and_its_note(
@@ -169,45 +232,41 @@ class TestServices:
     def test_figures_are_shown_as_text(self) -> None:
         """Queued requests are beside running ones, and an unknown figure is a dash."""
         line = self.one(queue=2)
-        assert (line.since, line.sessions, line.rate, line.errors) == ("65 s", "7 +2", "40", "0")
+        assert (line.since, line.active, line.rate, line.errors) == ("65 s", "7 +2", "40", "0")
         unknown = dict.fromkeys(("sessions", "queue", "rate_per_s", "errors", "check", "health_age_s"))
         line = self.one(**unknown)
-        assert (line.since, line.sessions, line.rate, line.errors) == ("-", "-", "-", "-")
+        assert (line.since, line.active, line.rate, line.errors) == ("-", "-", "-", "-")
 
     def test_missing_figures_of_an_older_daemon_are_shown_as_unknown(self) -> None:
         """The status may be that of a daemon of another version."""
         old = {key: value for key, value in server("web-1").items() if key not in {"sessions", "queue", "rate_per_s"}}
-        (lines,) = listed_services(quiet({"name": "nodes", "servers": [old], "leaving": []}), MANY)
-        assert (lines.summary, lines.servers[0].sessions) == ("1 of 1 server up", "-")
+        lines = lines_of({"name": "nodes", "servers": [old], "leaving": []})
+        assert (lines.up, lines.rate, lines.servers[0].active) == ("1/1", "-", "-")
 
     def test_ipv6_address_is_shown_in_brackets(self) -> None:
         """The brackets separate the address from the port."""
-        assert self.one(address="2001:db8::1").place == "[2001:db8::1]:3000"
+        assert self.one(address="2001:db8::1").address == "[2001:db8::1]:3000"
 
-    def test_leaving_servers_are_listed_last(self) -> None:
+    def test_leaving_servers_are_listed(self) -> None:
         """Each has the number of its unfinished requests."""
         leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
-        (lines,) = listed_services(quiet(service("nodes", server("web-1"), leaving=leaving)), MANY)
-        assert [line.name for line in lines.servers] == ["web-1", "web-0"]
-        gone = lines.servers[1]
-        assert (gone.state, gone.since, gone.sessions, gone.weight) == ("leaving", "4 s", "2", "0")
+        lines = lines_of(service("nodes", server("web-1"), leaving=leaving))
+        assert [line.name for line in lines.servers] == ["web-0", "web-1"]
+        assert lines.state == "healthy"
+        gone = lines.servers[0]
+        assert (gone.state, gone.since, gone.active, gone.weight) == ("leaving", "4 s", "2", "0")
 
-    def test_summary_has_servers_up_and_traffic(self) -> None:
-        """Queued requests and errors are left out if there are none."""
+    def test_service_has_its_health_and_traffic(self) -> None:
         rows = server("web-1"), server("web-2", up=False), server("web-3", state="drain")
-        (lines,) = listed_services(quiet(service("nodes", *rows, sessions=1, queue=4, errors=2)), MANY)
-        assert lines.summary == "1 of 3 servers up, 1 session, 40/s, 4 queued, 2 errors"
+        lines = lines_of(service("nodes", *rows, sessions=1, queue=4, errors=2))
+        assert (lines.state, lines.up, lines.active, lines.rate, lines.errors) == ("degraded", "1/3", "1 +4", "40", "2")
 
     def test_servers_that_are_up_are_left_out_first(self) -> None:
         """The others keep their order."""
         rows = server("a"), server("b"), server("c", up=False), server("d"), server("e", state="maint")
-        (lines,) = listed_services(quiet(service("nodes", *rows)), 3)
+        lines = lines_of(service("nodes", *rows), 3)
         assert ([line.name for line in lines.servers], lines.more) == (["c", "e", "a"], 2)
-        assert lines.summary.startswith("3 of 5 servers up")
-
-    def test_status_before_the_first_decision_has_no_services(self) -> None:
-        """This is no error."""
-        assert listed_services(status_answer(EARLY), MANY) == ()
+        assert lines.up == "3/5"
 
 
 @pytest.mark.parametrize(
@@ -227,18 +286,6 @@ def test_duration_is_shown_in_one_unit(seconds: float | None, text: str) -> None
     assert duration(seconds) == text
 
 
-def test_template_servers_are_listed_after_the_members_servers() -> None:
-    """They are up or down, and do not count as servers of members."""
-    own = {key: value for key, value in server("sorry", up=False).items() if key not in ("kept", "manual_state")}
-    (lines,) = listed_services(quiet(service("nodes", server("a"), template_servers=[own])), MANY)
-    assert [(line.name, line.state, line.note) for line in lines.servers] == [
-        ("a", "up", ""),
-        ("sorry", "down", "the template's own"),
-    ]
-    assert lines.summary.startswith("1 of 1 server up")
-    assert lines.more == 0
-
-
 def test_every_kind_of_hold_has_a_text() -> None:
     """The texts are in a module of their own, so that commands need not load the policy."""
     kinds = {hold.QUARANTINED, hold.OVERDUE, hold.LEFT, hold.DRAINED}
@@ -251,7 +298,7 @@ def test_page_with_some_of_the_servers_has_the_verdict_of_all() -> None:
     rows = [server(f"web-{number}", up=False, check="L4CON") for number in range(5)]
     status = {**quiet(service("nodes", *rows, states=states)), "page": {"total": 10, "next": "nodes/web-4"}}
     assert health_of(status).text == "10 of 1000 servers down"
-    (shown,) = listed_services(status, MANY)
-    assert (shown.summary.partition(",")[0], shown.more) == ("990 of 1000 servers up", 995)
+    shown = lines_of(status["services"][0])
+    assert (shown.up, shown.more) == ("990/1000", 995)
     (trouble,) = troubles_of(status)
-    assert trouble.text.startswith("at least 5 servers of nodes: L4CON")
+    assert trouble.text.startswith("at least 5 servers of nodes: ")

@@ -48,7 +48,7 @@ STATES = {
     ("shows", "answer", "times"),
     [
         (print_members, {"members": [{**MEMBER, "quarantined": BAD, "tags": {BAD: BAD}}]}, 6),
-        (print_status, STATUS, 6),
+        (print_status, STATUS, 7),
         (print_plan, PLAN, 8),
         (print_states, STATES, 1),
     ],
@@ -63,23 +63,27 @@ def test_unprintable_characters_are_escaped(
     assert all(line.isprintable() for line in printed.split("\n"))
 
 
-def test_status_has_the_same_words_as_the_web_page(capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_begins_with_verdict_problems_and_servers(capsys: pytest.CaptureFixture[str]) -> None:
     """Ages have a readable unit, and servers that are down come first."""
     rows = server("web-1", health_age_s=90_061), server("web-2", up=False, check="L4CON"), server("web-3", up=None)
     leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
     by_hand = server("web-4", state="drain", weight=0, manual_state="drain", address="2001:db8::1")
     print_status({**quiet(service("nodes", *rows, by_hand, leaving=leaving)), "uptime_s": 90_061.0})
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
-    assert lines[1].endswith(", up 25 h")
-    assert lines[lines.index("SERVER STATE ADDRESS SINCE WEIGHT SESS RATE ERR") + 1 :] == [
-        "nodes 1 of 4 servers up, 7 sessions, 40/s",
-        "web-2 down L4CON 10.0.0.1:3000 65 s 100 7 40 0",
-        "web-3 unknown 10.0.0.1:3000 65 s 100 7 40 0",
-        "web-4 drain set manually [2001:db8::1]:3000 65 s 0 7 40 0",
-        "web-1 up 10.0.0.1:3000 25 h 100 7 40 0",
-        "web-0 leaving 4 s 0 2 - -",
-        "down: nodes/web-2: L4CON",
+    assert lines[:11] == [
+        "health checks pending, in sync",
+        "down: nodes/web-2: health check failed: L4CON",
+        "",
+        "SERVICE STATE SINCE WEIGHT FAILURES ACTIVE REQ/S ROUTE",
+        "SERVER since reload now 1 s ADDRESS",
+        "nodes degraded 1/4 0 7 40 nodes.example.org",
+        "web-2 down 65 s 100 0 7 40 10.0.0.1:3000 health check failed: L4CON",
+        "web-3 unknown 65 s 100 0 7 40 10.0.0.1:3000",
+        "web-4 drain 65 s 0 0 7 40 [2001:db8::1]:3000 set manually",
+        "web-0 leaving 4 s 0 - 2 -",
+        "web-1 up 25 h 100 0 7 40 10.0.0.1:3000",
     ]
+    assert lines[-1].endswith(", up 25 h")
 
 
 def test_unhealthy_servers_can_be_shown_without_the_others(capsys: pytest.CaptureFixture[str]) -> None:
@@ -90,7 +94,7 @@ def test_unhealthy_servers_can_be_shown_without_the_others(capsys: pytest.Captur
     print_unhealthy(quiet(service("nodes", *rows)))
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines if "10.0.0.1:" in line] == ["web-7"]
-    assert "and 199 more" in lines
+    assert "199 more servers not shown" in lines
 
 
 @pytest.mark.parametrize(
@@ -98,14 +102,14 @@ def test_unhealthy_servers_can_be_shown_without_the_others(capsys: pytest.Captur
     [
         ([server("a")], "OK: healthy, in sync"),
         (
-            [server("a"), server("b", up=False, check="L7STS")],
-            "WARNING: 1 of 2 servers down, in sync; down: nodes/b: L7STS",
+            [server("a"), server("b", up=False, check="L4CON", down_reason="refused")],
+            "WARNING: 1 of 2 servers down, in sync; down: nodes/b: refused",
         ),
         (
-            [server("b", up=False, check="L7STS")],
+            [server("b", up=False, check="L4CON", down_reason="refused")],
             (
-                "CRITICAL: service nodes is down, in sync; not serving: nodes has no server that is up; "
-                "down: nodes/b: L7STS"
+                "CRITICAL: service nodes is down, in sync; not serving: nodes has no healthy server; "
+                "down: nodes/b: refused"
             ),
         ),
     ],
@@ -135,11 +139,11 @@ def test_field_of_an_event_is_printable(value: object, shown: str) -> None:
     """A single word has no quotes. Any other value is JSON."""
     time = "2026-11-25T16:00:03.115128Z"
     line = event_line({"id": "a-1", "time": time, "level": "warning", "event": "x.y", "trace": "t.1", "why": value})
-    assert line == f"2026-11-25 16:00:03.115 ! {'x.y':<21} {'t.1':<9} why={shown}"
+    assert line == f"2026-11-25 16:00:03.115 !  {'x.y':<21} {'t.1':<9} x y  why={shown}"
 
 
 def test_event_is_printed_on_one_line() -> None:
     """Key, name, trace and time may come from a daemon of another version."""
     line = event_line({"event": BAD, "trace": BAD, "time": BAD, BAD: 1})
     assert line.isprintable()
-    assert line.count(SHOWN) == 4
+    assert line.count(SHOWN) == 5

@@ -10,7 +10,7 @@
   const AFTER_EVENT_MS = 30; // events often arrive several at once
   const AFTER_INPUT_MS = 150;
   const EVENTS_AGAIN_MS = 30000; // after the daemon has refused the stream
-  const ANSWER_WITHIN_MS = 5000;
+  const TIMEOUT_MS = 5000;
 
   const page = document.getElementById("page");
   const lost = document.getElementById("lost");
@@ -18,28 +18,28 @@
   let source = null;
   let timer = null;
   let dueAt = Infinity;
-  let looking = false;
+  let refreshing = false;
 
-  function lookIn(milliseconds) {
+  function refreshIn(milliseconds) {
     const at = performance.now() + milliseconds;
     if (document.hidden || at >= dueAt) return;
     clearTimeout(timer);
     dueAt = at;
-    timer = setTimeout(look, milliseconds);
+    timer = setTimeout(refresh, milliseconds);
   }
 
-  async function look() {
+  async function refresh() {
     dueAt = Infinity;
-    if (looking) return lookIn(AFTER_EVENT_MS);
-    looking = true;
+    if (refreshing) return refreshIn(AFTER_EVENT_MS);
+    refreshing = true;
     const began = performance.now();
     try {
-      const answer = await fetch(location.pathname + location.search, { cache: "no-store", signal: AbortSignal.timeout(ANSWER_WITHIN_MS) });
-      if (!answer.ok) throw new Error(`status ${answer.status}`);
-      const found = new DOMParser().parseFromString(await answer.text(), "text/html");
+      const response = await fetch(location.pathname + location.search, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
+      if (!response.ok) throw new Error(`status ${response.status}`);
+      const found = new DOMParser().parseFromString(await response.text(), "text/html");
       const wanted = found.getElementById("page");
       if (!wanted) throw new Error("another page");
-      wanted.querySelector(".live").textContent = hears() ? ", live" : ", looked at twice a second";
+      wanted.querySelector(".live").textContent = isLive() ? ", live" : ", polling";
       document.title = found.title;
       const icon = found.querySelector("link[rel=icon]").getAttribute("href");
       const shown = document.querySelector("link[rel=icon]");
@@ -47,33 +47,33 @@
       adopt(page, wanted);
       say("");
     } catch (_) {
-      say(`The daemon does not answer. This is how it was at ${page.querySelector(".asof time").textContent}.`);
+      say(`rosterd is unreachable. Showing data from ${page.querySelector(".asof time").textContent}.`);
     } finally {
-      looking = false;
+      refreshing = false;
       // A page that takes long to make is fetched less often.
       const rest = 10 * (performance.now() - began);
-      lookIn(Math.max(rest, hears() ? WITH_EVENTS_MS : WITHOUT_EVENTS_MS));
+      refreshIn(Math.max(rest, isLive() ? WITH_EVENTS_MS : WITHOUT_EVENTS_MS));
     }
   }
 
   function say(words) {
     if (lost.textContent !== words) lost.textContent = words;
-    document.title = words ? `Not answering: ${document.title.replace(/^Not answering: /, "")}` : document.title;
+    document.title = words ? `Unreachable: ${document.title.replace(/^Unreachable: /, "")}` : document.title;
   }
 
   // --- events -------------------------------------------------------------------------------------------------
 
-  function hears() {
+  function isLive() {
     return source !== null && source.readyState === EventSource.OPEN;
   }
 
   function listen() {
     if (source || document.hidden) return;
     source = new EventSource("v1/events");
-    source.onmessage = () => lookIn(AFTER_EVENT_MS);
-    source.onopen = () => lookIn(0);
+    source.onmessage = () => refreshIn(AFTER_EVENT_MS);
+    source.onopen = () => refreshIn(0);
     source.onerror = () => {
-      lookIn(0);
+      refreshIn(0);
       if (source && source.readyState === EventSource.CLOSED) {
         source = null;
         setTimeout(listen, EVENTS_AGAIN_MS);
@@ -90,15 +90,17 @@
       source = null;
     } else {
       listen();
-      lookIn(0);
+      refreshIn(0);
     }
   });
 
   // --- replacing what differs ---------------------------------------------------------------------------------
 
   function adopt(here, wanted) {
+    // The reader opens and closes details; the daemon does so only when a search begins or ends.
+    if (here.hasAttribute("data-opened") !== wanted.hasAttribute("data-opened")) here.open = wanted.open;
     for (const { name, value } of wanted.attributes) {
-      if (here.getAttribute(name) !== value) here.setAttribute(name, value);
+      if (name !== "open" && here.getAttribute(name) !== value) here.setAttribute(name, value);
     }
     for (const { name } of [...here.attributes]) {
       // Opened details stay open, and the highlight of a fresh change continues.
@@ -169,9 +171,9 @@
   find.addEventListener("input", () => {
     const wanted = field.value.trim();
     history.replaceState(null, "", wanted ? `?find=${encodeURIComponent(wanted)}` : "./");
-    lookIn(AFTER_INPUT_MS);
+    refreshIn(AFTER_INPUT_MS);
   });
 
   listen();
-  lookIn(0);
+  refreshIn(0);
 })();

@@ -1,0 +1,195 @@
+"""Log events as sentences such as "web3 joined", for the page, `rosterd top` and `rosterd events`.
+
+The input is the JSON of `/v1/events`. The results are plain text; the caller escapes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from rosterd.api.wording import Json, Mood, duration
+
+_SENTENCES = {
+    "member.joined": "{who} joined",
+    "member.returned": "{who} rejoined",
+    "member.updated": "{who} changed",
+    "member.leaving": "{who} is leaving",
+    "member.left": "{who} left",
+    "member.failed": "{who} stopped responding to gossip",
+    "member.unseen": "{who} disappeared from the member list",
+    "member.reaped": "{who} expired from the member list",
+    "members.changed": "{who} {change}",
+    "members.unhealthy": "{who} {change}",
+    "server.down": "{who} went down",
+    "server.up": "{who} came up",
+    "server.released": "{who} no longer kept",
+    "server.displaced": "{who} displaced by {by}",
+    "server.ejected": "{who} ejected for errors",
+    "server.damped": "{who} damped for flapping",
+    "server.manual_state_set": "{who} set to {state} manually",
+    "servers.changed": "{changes}",
+    "sessions.cut": "{who}: {sessions} sessions closed at the drain timeout",
+    "service.down": "service {service} went down",
+    "service.up": "service {service} came up",
+    "service.filled": "{service} reached max_servers = {max_servers}",
+    "service.panic_started": "{service} entered panic mode",
+    "service.panic_ended": "{service} left panic mode",
+    "zone.spilled_over": "{service} spills over from zone {zone}",
+    "zone.recovered": "{service} is back in zone {zone}",
+    "operator.acted": "{user} ran {act}",
+    "config.candidate_loaded": "{edited} edited",
+    "config.candidate_rejected": "edit rejected",
+    "config.candidate_accepted": "edit accepted",
+    "config.service_removed": "service {services} removed",
+    "config.name_deprecated": "{old} is deprecated: use {new}",
+    "config_file.updated": "configuration file written",
+    "settings.restart_needed": "restart rosterd to apply {keys}",
+    "site_certificates.changed": "certificates updated",
+    "site_certificate.rejected": "certificate {file} rejected",
+    "proxy.reached": "connected to HAProxy {version}",
+    "proxy.waiting": "waiting for HAProxy",
+    "proxy.lost": "HAProxy unreachable",
+    "proxy.drifted": "HAProxy was changed externally; restoring",
+    "agent.reached": "connected to the Serf agent",
+    "agent.waiting": "waiting for the Serf agent",
+    "agent.lost": "Serf agent unreachable",
+    "daemon.started": "rosterd {version} started",
+    "loop.lagged": "event loop lagged by {lag_s} s",
+    "text.not_applied": "configuration partly not applied",
+    "text.applied": "configuration fully applied",
+}
+"""Any other event reads as its subject and the words of its name."""
+
+_NOUNS = {"proxy": "HAProxy", "daemon": "rosterd", "guard": "isolation guard", "visitors": "admin connections"}
+
+_BOOKKEEPING = frozenset({"config_file.updated", "member.reaped", "agent.waiting", "proxy.waiting", "server.released"})
+
+_SERVER_PROBLEMS = ("server.down", "server.kept", "server.ejected", "server.damped", "member.failed", "member.unseen")
+_RESOLVES = {
+    "server.up": ("server.down",),
+    "server.released": ("server.kept",),
+    "server.readmitted": ("server.ejected",),
+    "server.admitted": ("server.damped",),
+    "server.manual_state_cleared": ("server.manual_state_set",),
+    "member.returned": ("member.failed", "member.unseen"),
+    "member.left": _SERVER_PROBLEMS,
+    "service.up": ("service.down",),
+    "service.panic_ended": ("service.panic_started",),
+    "zone.recovered": ("zone.spilled_over",),
+    "guard.released": ("guard.engaged", "guard.overridden"),
+    "config.candidate_accepted": ("config.candidate_rejected", "reload.failed"),
+    "proxy.reloaded": ("reload.failed", "reload.postponed"),
+    "proxy.reached": ("proxy.lost", "runtime.failed"),
+    "agent.reached": ("agent.lost", "members.went_stale"),
+}
+"""The earlier events about the same subject that an event makes history, so that they are no longer highlighted."""
+
+_DETAILS = {"commands": "", "reasons": "", "lines_removed": "- ", "lines_added": "+ ", "warnings": ""}
+"""List fields that are shown line by line, each with its prefix."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """An entry of the recent changes. `mood` is GOOD unless it reports a problem that has not been resolved since."""
+
+    key: str
+    time: str
+    text: str
+    mood: Mood
+    details: tuple[str, ...]
+
+
+def sentence(event: Json) -> str:
+    name = str(event.get("event", ""))
+    fields = {key: ", ".join(map(str, value)) if isinstance(value, list) else value for key, value in event.items()}
+    edited = [*_listed(event, "settings"), *(["template"] if event.get("template") else [])]
+    fields |= {"who": _who(event), "edited": ", ".join(edited) or "configuration"}
+    try:
+        text = (_SENTENCES.get(name) or _SENTENCES[_singular(name)]).format_map(fields)
+    except KeyError:  # also an event of another version, with other fields
+        noun, _, verb = name.replace("_", " ").partition(".")
+        text = f"{fields['who'] or _NOUNS.get(noun, noun)} {verb}"
+    # The detail of other member events is only the address.
+    detail = "detail" if name in {"member.updated", "member.quarantined"} else "error"
+    keys = "reason", detail, "reasons", "differences"
+    why = next((str(fields[key]) for key in keys if fields.get(key)), "")
+    return "{}: {}".format(text, why.partition("\n")[0]) if why else text
+
+
+def changes(events: Iterable[Json], limit: int) -> Sequence[Change]:
+    """Return what an operator would call a change, newest first.
+
+    The runtime commands of a trace are details of the event that caused them.
+    """
+    ordered = sorted(events, key=lambda event: str(event.get("time", "")))
+    causes: dict[object, Json] = {}
+    entries: dict[int, list[Json]] = {}
+    leaving: dict[object, int] = {}
+    for event in ordered:
+        name, trace = _singular(str(event.get("event"))), event.get("trace")
+        if name == "server.changed" and trace in causes:
+            entries.get(id(causes[trace]), []).append(event)
+        elif name not in _BOOKKEEPING and not _only_weights(event):
+            entries[id(event)] = [event]
+            if name == "member.leaving":
+                leaving[event.get("member")] = id(event)
+            elif name == "member.left":  # one change, although two traces
+                entries[id(event)][:0] = entries.pop(leaving.pop(event.get("member"), 0), ())
+            if trace and (name.startswith("member") or trace not in causes):
+                causes[trace] = event
+    found: list[Change] = []
+    resolved: set[tuple[str, object]] = set()
+    for event in reversed(ordered):
+        name, subjects = _singular(str(event.get("event"))), _subjects(event)
+        is_resolved = all((name, subject) in resolved for subject in subjects)
+        if id(event) in entries and len(found) < limit:
+            details = tuple(line for each in entries[id(event)] for line in _details(each))
+            mood = Mood.GOOD if is_resolved else mood_of(event)
+            found.append(Change(str(event.get("id")), str(event.get("time", "")), sentence(event), mood, details))
+        ended = _RESOLVES.get(f"member.{event.get('change')}" if name == "members.changed" else name, ())
+        resolved.update((each, subject) for each in ended for subject in subjects)
+    return found
+
+
+def mood_of(event: Json) -> Mood:
+    return {"warning": Mood.WARN, "error": Mood.BAD, "critical": Mood.BAD}.get(event.get("level", ""), Mood.GOOD)
+
+
+def _singular(name: str) -> str:
+    return name.replace("servers.", "server.")
+
+
+def _listed(event: Json, key: str) -> Sequence[str]:
+    value = event.get(key)
+    return [str(each) for each in value] if isinstance(value, list | tuple) else ()
+
+
+def _only_weights(event: Json) -> bool:
+    """True for a step of slow start or spillover; there are many, and the servers' rows show the result."""
+    commands = _listed(event, "commands") if event.get("event") == "servers.changed" else ()
+    return bool(commands) and all(each.startswith("set ") and " weight " in each for each in commands)
+
+
+def _subjects(event: Json) -> Sequence[str]:
+    return _listed(event, "names") or [str(event.get("member") or event.get("server") or event.get("service"))]
+
+
+def _who(event: Json) -> str:
+    if "member" in event:
+        return str(event.get("node") or event["member"])
+    if "members_total" in event:
+        return f"{event['members_total']} members"
+    if "servers_total" in event:
+        return f"{event['servers_total']} servers of {event.get('service')}"
+    return "/".join(str(event[key]) for key in ("service", "server") if event.get(key))
+
+
+def _details(event: Json) -> Iterator[str]:
+    seconds = event.get("wake_to_applied_s")
+    took = f"applied in {f'{seconds * 1000:.0f} ms' if seconds < 1 else duration(seconds)}" if seconds else ""
+    trace = f"trace {event['trace']}" if event.get("trace") else ""
+    yield ", ".join(filter(None, (str(event.get("event")), trace, took, str(event.get("effect", "")))))
+    yield from [str(event["detail"])] if event.get("detail") else ()
+    yield from str(event.get("error") or "").splitlines()[1:]
+    yield from (f"{sign}{line}" for key, sign in _DETAILS.items() for line in _listed(event, key))
