@@ -9,14 +9,15 @@ from pathlib import Path
 import pytest
 
 from rosterd.config.template import Part
+from rosterd.config.template_rules import ignored_settings
 from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of
 from rosterd.proxy.runtime_api.actions import lines_of
-from rosterd.settings import ProxySettings, ServiceSettings
+from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from rosterd.settings.routes import matching_routes
 from tests.support.balancer import TEMPLATE, Balancer
 from tests.support.haproxy_process import HAProxyProcess
 from tests.support.loopback import free_port
-from tests.support.rendering import compile_template, render
+from tests.support.rendering import WHOLE_TEMPLATE, compile_template, render
 
 # Each backend has a usable server that is never checked, and answers with what that server would get.
 ECHO = """{% extends "base" %}{% block backend %}
@@ -142,6 +143,30 @@ def test_canary_gets_its_share_of_each_route_while_it_has_a_server(router):
         assert router.count(5) == {"shop": 5}
 
 
+@pytest.mark.parametrize("sticky", ["cookie", "source"])
+def test_client_of_a_sticky_service_stays_on_its_side_of_the_canary(router, sticky):
+    def new_client(number):
+        cookie = re.search(r"set-cookie: (rosterd_canary=\d+);", router.response())
+        return {"header": f"Cookie: a=b; {cookie[1]}"} if sticky == "cookie" else {"source": f"127.0.0.{number}"}
+
+    shop, canary = {"name": "shop", "sticky": sticky}, {"name": "new", "canary_of": "shop"}
+    router.apply(shop, canary | {"canary_percent": 50})
+    clients = [new_client(number) for number in range(1, 31)]
+    sides = [tuple(router.count(5, **client)) for client in clients]
+    assert set(sides) == {("shop",), ("new",)}
+    assert "rosterd_canary" not in router.response(**clients[0])
+    router.apply(shop, canary | {"canary_percent": 60})
+    assert all(router.ask(**each) == "new /" for each, side in zip(clients, sides, strict=True) if side == ("new",))
+
+
+def test_whole_template_without_the_lookups_is_warned_of():
+    api = {"name": "api", "paths": ["/api"], "strip_path": True}
+    settings = Settings(services=[api, {"name": "web"}, {"name": "new", "canary_of": "web", "canary_percent": 1}])
+    assert list(ignored_settings(compile_template(TEMPLATE.read_text(encoding="utf-8"), "t"), settings)) == []
+    warnings = "".join(ignored_settings(compile_template(WHOLE_TEMPLATE, "t"), settings))
+    assert all(key in warnings for key in ("services.paths", "strip_path", "canary_of", "default service"))
+
+
 def test_routes_and_canary_lose_no_request_through_edits_a_join_a_drain_and_a_reload(tmp_path):
     def set_services(percent, *paths):
         balancer.settings["services"] = [
@@ -149,6 +174,7 @@ def test_routes_and_canary_lose_no_request_through_edits_a_join_a_drain_and_a_re
             {"name": "api", "match": {"role": "api"}, "hosts": ["balancer"], "paths": paths, "strip_path": True},
             {"name": "new", "match": {"role": "new"}, "canary_of": "nodes", "canary_percent": percent},
         ]
+        balancer.settings["services"][2]["check"] = {"path": "/check", "interval_s": 0.1}
         balancer.write_settings()
 
     def wait_for(*webs):
@@ -184,6 +210,12 @@ def test_routes_and_canary_lose_no_request_through_edits_a_join_a_drain_and_a_re
             balancer.wait_other_worker(worker)
             wait_for(new)
             assert reaches_api("/v1")
+
+            new.server.break_checks()
+            wait_for(old)
+            assert balancer.daemon.command("status").returncode == 0
+            new.server.mend_checks()
+            wait_for(new)
 
             balancer.wait_joined(new)
             new.agent.set_tags(state="drain")

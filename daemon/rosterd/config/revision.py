@@ -30,7 +30,7 @@ from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
 
 JOINT = "-"
-"""The separator of the two digests in a structure: the digest of the blueprint, and that of the text's frame."""
+"""The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
 
 
 def is_of_revision(structure: str, other: str) -> bool:
@@ -128,7 +128,7 @@ class ConfigRevision:
         return Desired(structure, backends, config, replace(contents, structure=structure))
 
     def with_comments(self, config: str, backends: Iterable[Backend]) -> str:
-        """Return the configuration with the services' host names and the factors of their check intervals."""
+        """Return the configuration with the entries of the map and the factors of the check intervals."""
         return with_factors(with_hosts(config, str(self.without_servers.proxy.hosts_file), self.services), backends)
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:

@@ -105,7 +105,6 @@ def broken_rules(
     services: Iterable[ServiceSettings],
     tls: TlsSettings = WITHOUT_TLS,
 ) -> tuple[str, ...]:
-    """Return a sentence for each rule that the template breaks."""
     services = tuple(services)
     samples = _samples_of(services)
     empty, full = _read(trial.probed), _read(trial.judged)

@@ -77,7 +77,6 @@ class Trial:
 
 
 def in_each_service(services: Iterable[ServiceSettings], servers: tuple[Server, ...]) -> tuple[Backend, ...]:
-    """Return a backend with the same servers for each service."""
     return tuple(Backend(service.name, servers) for service in services)
 
 
@@ -125,7 +124,6 @@ def variables(
     balancers: Balancers = UNKNOWN,
     tls: TlsSettings = WITHOUT_TLS,
 ) -> Variables:
-    """Return the variables of a template with these servers and balancers."""
     services = tuple(services)
     default = default_service(services)
     without = Variables(
@@ -143,7 +141,6 @@ def variables(
 
 
 def with_servers(without: Variables, backends: Iterable[Backend]) -> Variables:
-    """Return the variables with these servers, from variables without servers."""
     found = {backend.service: backend for backend in backends}
     services = (_with_servers(each, found[each.name]) if each.name in found else each for each in without.services)
     return replace(without, services=tuple(services))
