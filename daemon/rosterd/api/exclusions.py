@@ -1,4 +1,4 @@
-"""The members and servers that do not serve, and why, as `/v1/status` lists them."""
+"""The lists of `/v1/status` that say which members and servers do not serve, and why."""
 
 from __future__ import annotations
 
@@ -15,14 +15,12 @@ MAX_NAMES = 20
 
 
 def displaced_answer(decision: Decision) -> list[schema.Displaced]:
-    """Return the servers whose address and port another server has."""
     return [
         {"service": each.service, "server": each.name, "by": each.by} for each in decision.excluded[Category.DISPLACED]
     ]
 
 
 def barred_answer(decision: Decision) -> list[schema.Barred]:
-    """Return the servers whose address or port is not allowed."""
     return [
         {"service": each.service, "server": each.name, "reason": each.reason}
         for each in decision.excluded[Category.BARRED]
@@ -30,7 +28,6 @@ def barred_answer(decision: Decision) -> list[schema.Barred]:
 
 
 def full_answer(decision: Decision) -> list[schema.Full]:
-    """Return the services that more members match than they may have servers."""
     return [
         {
             "service": service,
@@ -43,7 +40,6 @@ def full_answer(decision: Decision) -> list[schema.Full]:
 
 
 def damped_answer(decision: Decision, report: Report) -> list[schema.Damped]:
-    """Return the servers that wait because their members change too often."""
     return [
         {"service": each.service, "server": each.name, "for_s": max(0.0, -report.age_s(each.until))}
         for each in decision.excluded[Category.DAMPED]
@@ -51,7 +47,6 @@ def damped_answer(decision: Decision, report: Report) -> list[schema.Damped]:
 
 
 def quarantined_answer(decision: Decision) -> list[schema.Quarantined]:
-    """Return the members that do not parse."""
     return [
         {"name": each.name, "address": str(each.address) if each.address else None, "reason": each.reason}
         for each in decision.quarantined
@@ -59,7 +54,7 @@ def quarantined_answer(decision: Decision) -> list[schema.Quarantined]:
 
 
 def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
-    """Return the first members that serve although they have a state for a service, since that does not exist."""
+    """Return the first members that still serve because their `state.NAME` tag names no service."""
     report = overview.report
     services = {service.name for service in report.services}
     first = (report.table.entries[name].subject for name in overview.members.get((ALL, STRAY), ())[:MAX_NAMES])

@@ -33,7 +33,7 @@ _START_AGENT = "start its Serf agent and join it to the cluster; for a labelled 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
-    """One stage: whether it lets the node through, the value that it looked at, and what helps if it does not."""
+    """One stage: whether the node passes it (`holds`), the value that it saw, and the remedy if it fails."""
 
     name: str
     holds: bool
@@ -44,13 +44,13 @@ class Stage:
 
 
 def stage_of_unknown(report: Report) -> Stage:
-    """Return the only stage of a node that no member is."""
+    """Return the only stage of a name that no member has."""
     known = len(report.table.entries)
     return _fails("gossip", f"none of the {known} known members has this name", remedy=_START_AGENT)
 
 
 def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
-    """Yield the stages of a known member, up to the first one after which nothing more can be said."""
+    """Yield the stages of a known member, as far as they can be evaluated."""
     is_alive, age_s = entry.status is Status.ALIVE, round(report.now - entry.since)
     text = f"{entry.status.value} for {age_s} s"
     yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_START_AGENT)
@@ -128,7 +128,7 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
 
 
 def _why_no_server(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Stage:
-    """Return the rule by which a member that matches a service has no server there."""
+    """Return why a member that matches the service has no server in it."""
     key = service.name, name
     # The last rule removed the server: an earlier one may have let it keep its line.
     if found := next((each for each in reversed(decision.exclusions) if (each.service, each.name) == key), None):
@@ -143,7 +143,7 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
 
 
 def _port(report: Report, service: ServiceSettings, member: Member | Quarantined | None) -> Iterator[Stage]:
-    """Yield why the tag `port` of a member does not count in a service, if it does not."""
+    """Yield a note if the member's `port` tag applies to another service."""
     if not isinstance(member, Member) or member.port is None:
         return
     ports = Ports(report.services)
@@ -170,7 +170,7 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
 
 
 def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
-    """Yield how much of the traffic a server gets by its zone, if that counts."""
+    """Yield the role of the server's zone, if the service prefers one."""
     if (zone := weights.zone) is None:
         return
     name = server.tags.get(service.prefer or "", "")
@@ -187,14 +187,12 @@ def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterato
 
 
 def _slow_start(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
-    """Yield which part of its weight a server has, if it is not all."""
     if part := weights.ramp.parts.get(server.name):
         text = f"slow start: at {part:.0%} of its weight, ramping up over {service.slow_start_s:g} s"
         yield _passes("start", text, setting="services.slow_start_s", service=service.name)
 
 
 def _ejection(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
-    """Yield that a server is out for its errors."""
     if ejection := weights.ejected.get(server.name):
         text = f"ejected for {ejection.lasts_s:g} s after an error rate of {ejection.error_ratio:.0%}"
         remedy = "check the application's log"
@@ -202,7 +200,6 @@ def _ejection(weights: Weights, service: ServiceSettings, server: Server) -> Ite
 
 
 def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]:
-    """Yield whether HAProxy has the server, and what its health check says."""
     if report.running is None:
         remedy = "start HAProxy, or check that it responds on proxy.runtime_socket"
         yield _fails(
@@ -223,7 +220,7 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
 
 
 def _check_target(report: Report, name: str, seen: RunningServer) -> str:
-    """Return what else is needed to repeat an HTTP check."""
+    """Return port, Host header and expected status, so that the operator can repeat an HTTP check."""
     service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
     if service is None:
         return ""
@@ -242,10 +239,9 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
 
 
 def with_setting(report: Report, assignment: str) -> Report:
-    """Return the report with the decision by one other value, given as `policy.hold_s=10`.
+    """Return the report as it would be with one setting changed, given as `policy.hold_s=10`.
 
-    Raises:
-        SettingsError: the setting does not exist, has no such value, or decides nothing about members.
+    Raises `SettingsError` if the setting is unknown, the value is invalid, or the setting does not affect the policy.
     """
     limits, services = with_assignment(report.limits, report.services, assignment)
     if report.view is None:
@@ -406,12 +402,12 @@ def _would_serve(report: Report, service: str = "") -> frozenset[str]:
 
 
 def _reason_in(service: str, stages: Iterable[Stage]) -> str:
-    """Return the reason by the stages of one service, and those before the services."""
+    """Return the reason within one service."""
     return _reason([stage for stage in stages if stage.service in {"", service}])
 
 
 def _reason(stages: Sequence[Stage]) -> str:
-    """Return the first stage that does not hold, as one sentence with its remedy."""
+    """Return the first failed stage, as one sentence with its remedy."""
     first = next((stage for stage in stages if not stage.holds), None)
     if first is None:
         return "HAProxy is about to send it requests"

@@ -1,1 +1,1 @@
-"""Stage 2, the members: validation turns text from the gossip cluster into types, and the table keeps them."""
+"""Which members exist: validation of gossip data, the member table, and flap damping. Pure."""

@@ -1,4 +1,15 @@
-"""Flap damping: members that come, go or change repeatedly get a penalty that decays."""
+"""Flap damping: members that repeatedly join, leave or change get a penalty that decays.
+
+Each departure costs an alive member one point, and points halve every `flap_half_life_s`. A member that reaches
+`flap_limit` points is damped until half of the limit is left. The policy decides what damping means for its servers.
+
+- A member departs when it leaves or fails, and when its tags take it out of traffic where it served: another role, port
+  or state, or weight 0. Any other change of weight or state costs `CHANGE_POINTS`.
+- Points are kept by name and by endpoint: a new incarnation has a new name at the same endpoint, and a node that moves
+  keeps its name. An endpoint gets points only from members that served there, because any program that reaches the
+  gossip port can claim any endpoint.
+- Only the member's own changes count, not being unseen after a restart of the local agent.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +23,6 @@ from rosterd.members.validation import TaggedService
 from rosterd.model import Address, AdminState, Entry, Member, Status
 from rosterd.model.layered import with_changes
 
-# Flap damping: members that come, go or change repeatedly get a penalty that decays; above a limit they are damped.
-#
-# Pure. Each departure of an alive member costs it one point, and the points halve every `flap_half_life_s`. A member
-# that
-# reaches `flap_limit` points is damped until half of the limit is left. Rules:
-#
-# - A member departs when it leaves or fails, and when its tags take it out of the traffic where it served: another
-# role,
-#   port or state, or weight 0. Any other change of its weight or state costs `CHANGE_POINTS`.
-# - Points are kept for the member's name and for its address and port: a new incarnation has a new name at the same
-#   place, and a node that moves keeps its name. A place gets points only from members that served there, because every
-#   program that reaches the gossip port can claim any place.
-# - Only the member's own changes count. A member that is unseen because the local agent restarted gets no points.
-# - This module decides which members are damped. Policy decides what that means: a service may have no other server.
-
 MIN_POINTS: Final = 0.01
 """Penalties that have decayed below this are forgotten."""
 
@@ -37,7 +33,7 @@ STRICT_FACTOR: Final = 10
 """A member with this many times `flap_limit` points is damped even if no other member would serve."""
 
 MAX_PENALTIES: Final = 10_000
-"""Limit of names and places together, apart from the newest: above it, those with the fewest points are forgotten."""
+"""Limit of names and endpoints together, apart from the newest: above it, the smallest penalties are forgotten."""
 
 _GONE: Final = frozenset({Status.LEAVING, Status.LEFT, Status.FAILED})
 
@@ -74,23 +70,20 @@ class Penalty:
     at: float
 
     def damped_until(self, limits: DampingLimits) -> float:
-        """Return when half of `flap_limit` is left: the member is damped until then."""
         return self._decayed_to(limits.flap_limit / 2.0, limits)
 
     def strictly_damped_until(self, limits: DampingLimits) -> float:
-        """Return until when the member is damped even if no other member would serve."""
         return self._decayed_to(float(STRICT_FACTOR * limits.flap_limit), limits)
 
     def _decayed_to(self, points: float, limits: DampingLimits) -> float:
         return self.at + limits.flap_half_life_s * math.log2(self.points / points)
 
     def points_at(self, now: float, half_life_s: float) -> float:
-        """Return the points that are left at the time `now`."""
         return self.points * math.exp2((self.at - now) / half_life_s)
 
 
 Key = tuple[str, *tuple[object, ...]]
-"""The name of a member, or the address and port of a server; the first item distinguishes the two kinds."""
+"""A member's name or a server's endpoint; the first item says which."""
 
 Penalties = Mapping[Key, Penalty]
 
@@ -123,14 +116,11 @@ def updated_penalties(  # noqa: PLR0913  two tables, and what they mean
     following = with_changes(
         penalties, {key: Penalty(points + left.get(key, 0.0), now) for key, points in added.items()}
     )
-    return _without_light(following, half_life, now) if isinstance(following, dict) else following
+    return _pruned(following, half_life, now) if isinstance(following, dict) else following
 
 
-def _without_light(penalties: dict[Key, Penalty], half_life_s: float, now: float) -> Penalties:
-    """Return the penalties that are worth remembering.
-
-    It looks at all of them. `with_changes` makes a new dict only now and then, and that is when it is called.
-    """
+def _pruned(penalties: dict[Key, Penalty], half_life_s: float, now: float) -> Penalties:
+    """Drop negligible penalties. This visits all of them, so it runs only when `with_changes` has made a new dict."""
     points = {key: each.points_at(now, half_life_s) for key, each in penalties.items()}
     kept = [key for key, each in points.items() if each >= MIN_POINTS]
     if len(kept) > MAX_PENALTIES:
@@ -139,12 +129,11 @@ def _without_light(penalties: dict[Key, Penalty], half_life_s: float, now: float
 
 
 def damping_ends(penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[Key, float]:
-    """Return the names and places that are damped, each with the time at which that ends."""
+    """Return when the damping of each damped name and endpoint ends."""
     return _ends(penalties, limits, limits.flap_limit, Penalty.damped_until, now)
 
 
 def strict_damping_ends(penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[Key, float]:
-    """Return those that are damped even if no other member would serve, each with the time at which that ends."""
     return _ends(penalties, limits, STRICT_FACTOR * limits.flap_limit, Penalty.strictly_damped_until, now)
 
 
@@ -162,26 +151,25 @@ def _ends(
 
 
 def points_of(penalties: Penalties, entry: Entry, half_life_s: float, now: float) -> float:
-    """Return the points of a member: the larger ones of its name and its place."""
+    """Return the larger of the points of the member's name and of its endpoint."""
     found = (penalties[key].points_at(now, half_life_s) for key in keys_of(entry) if key in penalties)
     return max(found, default=0.0)
 
 
 def _points(old: Entry, new: Entry | None, services: Iterable[Service]) -> float:
-    """Return the points that a change costs the member."""
     if old.status is not Status.ALIVE or new is None:
         return 0.0
     if new.status in _GONE:
         return 1.0
     if new.status is not Status.ALIVE:
         return 0.0
-    was, is_now = _places(old, services), _places(new, services)
+    was, is_now = _endpoints(old, services), _endpoints(new, services)
     if was - is_now:
         return 1.0
     return CHANGE_POINTS if was == is_now and _traffic(old, services) != _traffic(new, services) else 0.0
 
 
-def _places(entry: Entry, services: Iterable[Service]) -> frozenset[tuple[str, Address, int]]:
+def _endpoints(entry: Entry, services: Iterable[Service]) -> frozenset[tuple[str, Address, int]]:
     """Return the services, addresses and ports at which an alive member takes traffic."""
     member = entry.subject
     if not isinstance(member, Member):
@@ -207,21 +195,18 @@ def _name(entry: Entry) -> Key:
 
 
 def keys_of(entry: Entry) -> Iterator[Key]:
-    """Yield what can have a penalty because of this member: its name, and its address and port."""
+    """Yield the keys under which this member's penalties are kept."""
     yield _name(entry)
     if isinstance(entry.subject, Member):
         yield "place", entry.subject.address, entry.subject.port
 
 
-# The members that are damped, by their penalties. Follows the member table, by what changes in it.
-#
-# A penalty belongs to a name or to a place (`flap_damping`). Every member at a damped place is damped, so the members
-# are kept by their place: among thousands, a look at each of them would cost more than the change of one. While nothing
-# is damped, as usual, they are not looked at.
-
-
 class DampedMembers:
-    """The alive members of a table that penalties damp."""
+    """Finds the alive members that penalties damp.
+
+    Every member at a damped endpoint is damped, so members are indexed by key. The index is updated only while
+    something is damped, which is rare.
+    """
 
     def __init__(self, table: Table = EMPTY) -> None:
         self._newest = table
@@ -230,7 +215,6 @@ class DampedMembers:
         self._names: dict[Key, set[str]] = {}
 
     def follow(self, table: Table) -> None:
-        """Take the newest table."""
         self._newest = table
 
     def _update_names(self, table: Table) -> None:
@@ -244,11 +228,10 @@ class DampedMembers:
         self._table = table
 
     def until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
-        """Return the alive members that are damped, by name, each with the time at which that ends."""
+        """Return when the damping of each damped, alive member ends."""
         return self._with(damping_ends(penalties, limits, now))
 
     def strictly_until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
-        """Return those that are damped even if no other member would serve, each with the time at which that ends."""
         return self._with(strict_damping_ends(penalties, limits, now))
 
     def _with(self, ends: Mapping[Key, float]) -> Mapping[str, float]:

@@ -1,4 +1,12 @@
-"""The member table, and the lookups in it: balancers, and the services that a member matches."""
+"""The member table: the agent's member lists, accumulated over time. Also finds balancers and matching services in it.
+
+- The agent's list decides which members exist. The table adds the time of each status, and remembers vanished members.
+- A member that had left and vanishes was reaped, and is forgotten. Any other may have been lost by the agent, which
+  lists only itself after a restart: it becomes `unseen` for as long as its server is configured, and a failed member
+  keeps its `since`. A leaving or left member whose server is still configured keeps its status.
+- Servers that HAProxy already runs when the daemon starts are inherited as `unseen`. The first list that has them makes
+  them members, which is not reported as a change.
+"""
 
 from __future__ import annotations
 
@@ -26,21 +34,6 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys, with_changes
 
-# The member table: the agent's replies, accumulated over time.
-#
-# Pure. `advance` takes the table, the newest reply and the time, and returns the next table and the changes. Rules:
-#
-# - The reply is the whole truth about which members exist; the table adds only the time of each status (`since`) and
-# the
-#   memory of earlier members.
-# - A member with status `left` that vanishes from the reply was reaped, and the table forgets it. The agent may have
-# lost
-#   any other member that vanishes, because an agent that has just restarted lists only itself: the member becomes
-#   `unseen` for as long as its server is served, and `since` of a failed member stays. A leaving or left member whose
-#   server is still served keeps its status.
-# - Servers that HAProxy already runs when the daemon starts are inherited as `unseen`. The first reply that lists them
-#   makes them members, which is no change to report.
-
 _ARRIVAL = {
     Status.ALIVE: Transition.JOINED,
     Status.LEAVING: Transition.LEAVING,
@@ -60,17 +53,13 @@ _DEPARTURE = {
 
 @dataclass(frozen=True)
 class Table:
-    """All known members by printable name. `rules` are those that they were validated with.
-
-    The newest reply does not list those that are `unlisted`.
-    """
+    """All known members by printable name, validated with `rules`. The agent's last list lacked the `unlisted`."""
 
     entries: Mapping[str, Entry]
     rules: TagRules = field(default=NO_RULES, compare=False, repr=False)
     unlisted: frozenset[str] = field(default=frozenset(), compare=False)
 
     def count(self, status: Status) -> int:
-        """Return how many members have this status."""
         return sum(1 for entry in self.entries.values() if entry.status is status)
 
     def members(self) -> Iterator[Member]:
@@ -146,7 +135,7 @@ def advance(
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        following = _following(name, old, record, now, rules, is_same_validation=is_same_validation)
+        following = _next_entry(name, old, record, now, rules, is_same_validation=is_same_validation)
         if following is not None:
             entries[name] = following
             changes.extend(_changes(old, following) if following is not old else ())
@@ -169,10 +158,9 @@ def advance(
 def advance_some(
     table: Table, records: Iterable[MemberRecord], now: float, *, served: Container[str]
 ) -> tuple[Table, tuple[Change, ...]] | None:
-    """Return what `advance` returns for a reply in which only these records may differ from the last one.
+    """Return what `advance` would, given only the records that may have changed; None if it needs all of them.
 
-    Each member of the last reply is in this one, and the services are the same. Returns None if all records have to be
-    looked at.
+    No member has vanished from the agent's list, and the services are the same.
     """
     if any(name not in served for name in table.unlisted):
         return None  # the table forgets them
@@ -181,7 +169,7 @@ def advance_some(
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        entry = _following(name, old, record, now, table.rules, is_same_validation=True)
+        entry = _next_entry(name, old, record, now, table.rules, is_same_validation=True)
         if entry is None or name in table.unlisted:
             return None
         if entry is not old:
@@ -191,7 +179,7 @@ def advance_some(
     return (table.with_entries(entries) if entries else table), tuple(changes)
 
 
-def _following(
+def _next_entry(
     name: str,
     old: Entry | None,
     record: MemberRecord,
@@ -208,17 +196,16 @@ def _following(
     if status is None:
         return None
     since = old.since if old is not None and _clock_continues(old.status, status) else now
-    known = old.subject if old is not None and is_same_validation and _says_the_same(old.record, record) else None
-    return _entry(Entry(name, status, since, record, known or parse_member(record, rules)), old, now)
+    known = old.subject if old is not None and is_same_validation and _parse_alike(old.record, record) else None
+    return _with_unfit_since(Entry(name, status, since, record, known or parse_member(record, rules)), old, now)
 
 
-def _says_the_same(old: MemberRecord | None, new: MemberRecord) -> bool:
+def _parse_alike(old: MemberRecord | None, new: MemberRecord) -> bool:
     """Return whether two records parse to the same member: status and gossip port are no part of that."""
     return old is not None and (old.name, old.address, old.tags) == (new.name, new.address, new.tags)
 
 
-def _entry(new: Entry, old: Entry | None, now: float) -> Entry:
-    """Return the new entry, with the time since when its member has not parsed."""
+def _with_unfit_since(new: Entry, old: Entry | None, now: float) -> Entry:
     if isinstance(new.subject, Member):
         return new
     began = old.unfit_since if old is not None else None
@@ -297,13 +284,7 @@ def _from_to(before: str | None, after: str | None) -> str:
     return f"removed (was {before})" if after is None else f"{before} to {after}"
 
 
-# The balancers among the members, for templates that name them, such as in a `peers` section.
-#
-# Rules:
-#
-# - A balancer is a member with the tag `role=balancer`; the one at the address of the local agent is this one.
-# - A balancer that failed stays, since it usually comes back; one that left goes.
-# - Each name stands once, that of this balancer included: of several members, an alive one and then the newest counts.
+# --- balancers ---------------------------------------------------------------------------------------------------
 
 ROLE = "balancer"
 
@@ -312,7 +293,11 @@ UNKNOWN = Balancers(Balancer("localhost", IPv4Address("127.0.0.1")), ())
 
 
 def balancers_of(table: Table, own: Address | None) -> Balancers:
-    """Return the balancers of the table; `own` is the address of the local agent's member, None if it is not known."""
+    """Return the members tagged `role=balancer`, for templates that name them, such as in a `peers` section.
+
+    `own` is the local agent's address, if known. A failed balancer stays, since it usually comes back; one that left
+    goes. Of several members with one node name, an alive one counts, and then the newest.
+    """
     members = [
         (entry.status is Status.ALIVE, entry.since, entry.name, Balancer(entry.node, entry.subject.address))
         for entry in table.entries.values()
@@ -342,6 +327,9 @@ def _node(record: MemberRecord) -> bytes:
     return record.tags.get(b"node") or record.name
 
 
+# --- matching services -------------------------------------------------------------------------------------------
+
+
 class _Matched(Protocol):
     @property
     def match(self) -> Mapping[str, str]:
@@ -355,14 +343,12 @@ S = TypeVar("S", bound=_Matched)
 
 
 class Matching(Generic[S]):
-    """Services by their tags.
+    """Finds the services that match a member's tags.
 
-    Each service is found by that one of its tags which the fewest services share. So a member among a thousand services
-    is compared with those few that have one of its tags.
+    Each service is indexed by its rarest tag, so a member is compared with a few services even among a thousand.
     """
 
     def __init__(self, services: Iterable[S]) -> None:
-        """Find among these services."""
         self.services = tuple(services)
         self._by_tag: dict[tuple[str, str], list[tuple[int, S]]] = {}
         sharing = Counter(tag for service in self.services for tag in service.match.items())

@@ -1,4 +1,14 @@
-"""Validation of members: the one place where untrusted text becomes a type."""
+"""Validation of members: the one place where untrusted text becomes a type.
+
+Any program that reaches the gossip port chooses names, tags, addresses and ports freely, so no other module uses a
+field of a `MemberRecord` before `parse_member` has validated it.
+
+- Characters are on an allowlist: none has a special meaning to HAProxy, a shell or a terminal.
+- Each field is matched as a whole, in ASCII, with a maximum length. Whitespace around a tag's name or value and the
+  case of a state are ignored; nothing else is repaired: a member is valid or quarantined.
+- A tag such as `port.metrics=9100/tcp` may belong to another program. It counts only if `metrics` is a service.
+- Text that is only shown is escaped by `escaping.py`.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +22,10 @@ from rosterd.escaping import SHOWN_LENGTH, printable, shown_name
 from rosterd.model import Address, AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
 from rosterd.model.server import NO_TAGS
 
-# The machine that an address leads to, and the deny list of addresses at which no server may be.
-#
-# An IPv6 address can contain an IPv4 address, and a translator or tunnel then delivers to the IPv4 address. So every
-# rule
-# about addresses judges `effective_address`, never the notation. The deny list holds for every balancer, whatever the
-# settings say: these addresses belong to services that a cloud gives its machines, or they mean no single machine.
+# --- addresses ---------------------------------------------------------------------------------------------------
+
+# An IPv6 address can embed an IPv4 address, to which a translator or tunnel then delivers. So every rule about
+# addresses uses `effective_address`, never the notation. The denylist applies whatever the settings say.
 
 _COMPATIBLE: Final = IPv6Network("::/96")
 _NAT64: Final = IPv6Network("64:ff9b::/96")
@@ -50,7 +58,7 @@ def effective_address(address: Address) -> Address:
 
 
 def denial_reason(address: Address) -> str:
-    """Return why no server may be at this address, to follow the address in a sentence; empty if one may."""
+    """Return why no server may have this address, as the rest of a sentence about it; empty if one may."""
     target = effective_address(address)
     led = "" if target == address else f"leads to {target}, which "
     if target.is_link_local:
@@ -66,16 +74,7 @@ def denial_reason(address: Address) -> str:
     return f"{led}is a cloud metadata service" if is_cloud else ""
 
 
-# Validation of members: the one place where untrusted text becomes a type.
-#
-# Every program that reaches the gossip port chooses names, tags, addresses and ports freely, so no other module uses a
-# field of a `MemberRecord` before `parse_member` has validated it. Rules:
-#
-# - An allow list of characters: each of them has no special meaning to HAProxy, a shell or a terminal.
-# - Each field is matched as a whole (`fullmatch`), in ASCII, with a maximum length. Whitespace around a tag's name or
-#   value and the case of a state are ignored; nothing else is repaired: a member parses or is quarantined.
-# - A tag such as `port.metrics=9100/tcp` may belong to another program. It counts only if `metrics` is a service.
-# - Text that is only shown is escaped by `escaping.py`.
+# --- records -----------------------------------------------------------------------------------------------------
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}", re.ASCII)
 VALUE = re.compile(r"[A-Za-z0-9._:/-]{1,64}", re.ASCII)
@@ -86,7 +85,7 @@ RESERVED_NAMES = frozenset({"FRONTEND", "BACKEND"})
 
 
 SERVICE_PREFIXES = ("port.", "weight.", "state.")
-"""Beginnings of the tags that count in one service, whose name follows."""
+"""Prefixes of the tags for one service, whose name follows."""
 
 
 class _InvalidField(Exception):
@@ -126,7 +125,6 @@ class TagRules:
 
     @classmethod
     def of(cls, services: Iterable[TaggedService]) -> TagRules:
-        """Return the rules of these services."""
         services = tuple(services)
         return cls(frozenset([each.name for each in services]), tuple([each for each in services if each.tags]))
 

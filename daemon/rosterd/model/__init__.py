@@ -1,13 +1,8 @@
-"""The vocabulary: the values that all other modules exchange. Imports no other package of rosterd.
+"""The values that all other packages exchange. Imports no other package of rosterd.
 
-Rules: values only, frozen, hashable where that is cheap; no I/O, no clock, no defaults that hide a decision.
-Text that came from the network is raw `bytes` in `MemberRecord` and nowhere else;
-`members/validation.py` makes a `Member` of it.
-Times are seconds of one monotonic clock, as `float`; durations are seconds too.
-
-The parts, along the flow: `member` (Serf's members), `server` (servers to configure), `running` (observed state),
-`text` (the parts of a configuration text), `desired` (desired state), `plan` (plans and their actions). Other modules
-import the names from this package.
+Values are frozen, and hashable where that is cheap: no I/O, no clock, no defaults that hide a decision. Text from the
+network is raw `bytes` in `MemberRecord` and nowhere else; `members/validation.py` makes a `Member` of it. Times and
+durations are seconds, and times come from one monotonic clock.
 """
 
 from rosterd.model.member import (

@@ -1,12 +1,12 @@
-"""Generations of the served state: desired, in the file, running; and how they are compared.
+"""Generations: fingerprints of the desired state, the file, and what HAProxy runs.
 
-Pure. A generation has the structure, the servers with weight and state, and the time since when it is in force. Health
-and ids are excluded: if two digests are equal, on one balancer or on two, the same requests go to the same servers.
-rosterd drains with weight 0, so the state of such a server is `ready` here, whatever HAProxy reports. In `unweighted`
-services each balancer has weights of its own: there a weight counts as 0 or 1.
+A generation covers the config hash and the servers with weight and state, but not health or ids: equal digests, on one
+balancer or two, mean that the same requests go to the same servers. rosterd drains with weight 0, so such a server's
+state counts as `ready`, whatever HAProxy reports. In `unweighted` services each balancer computes its own weights, so a
+weight counts as 0 or 1.
 
-The digest of many servers is the sum of a hash of each. So it does not depend on their order, and after a change only
-the hashes of the servers that have changed are computed.
+The digest is the sum of a hash of each server. It is independent of their order, and a change rehashes only the changed
+servers.
 """
 
 from __future__ import annotations
@@ -40,17 +40,15 @@ class Generation:
     since: float
     unweighted: frozenset[str] = frozenset()
     known: _Sums = field(default_factory=lambda: NO_SUMS, repr=False)
-    """The sums of an earlier generation, from which those of this one are made."""
+    """The sums of an earlier generation, from which this one's are updated."""
 
     def __eq__(self, other: object) -> bool:
-        """Compare the servers by what decides where requests go."""
         if not isinstance(other, Generation):
             return NotImplemented
         one, two = (self.structure, self.since), (other.structure, other.since)
         return one == two and self.servers_digest == other.servers_digest
 
     def __hash__(self) -> int:
-        """Return a hash that equal generations share."""
         return hash((self.structure, self.since))
 
     @property
@@ -138,7 +136,7 @@ def _of_running(running: Running, now: float, unweighted: frozenset[str], known:
 
 
 def _following(found: Generation, last: Generation | None, before: Generation | None) -> Generation:
-    """Return `last` if it says the same as the generation that was found; it did so for the one `before`."""
+    """Return `last` if `found` is equivalent; `before` is known to be, and is cheaper to compare with."""
     if last is None or (last.structure, last.unweighted) != (found.structure, found.unweighted):
         return found
     old_servers = (before or last).servers

@@ -1,8 +1,8 @@
-"""Mappings that share their entries, so that a change of one among thousands costs one. Pure.
+"""Persistent mappings: changing one entry among thousands neither copies nor compares the others.
 
-The loop keeps what it knows as values that never change, and compares the newest with the last one. `with_changes`
-makes the next mapping without a copy: a layer of few changes over a dict that both mappings share. `changed_keys` finds
-what differs between two such mappings in their layers alone, or, if one was made from the other, in that last change.
+The loop's state is immutable, and each pass compares it with the last. `with_changes` puts a small layer of changes
+over a dict that both mappings share. `changed_keys` then looks only at the layers or, if one mapping was made from the
+other, only at that last change.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Layered(Mapping[K, V]):
     __slots__ = ("__weakref__", "_below", "_changes", "_last", "_last_keys", "_length", "_whole")
 
     def __init__(self, below: dict[K, V], changes: dict[K, V], last: Mapping[K, V], last_keys: frozenset[K]) -> None:
-        """Take both dicts without a copy; the mapping differs from the `last` one in `last_keys` at most."""
+        """Neither dict is copied. The mapping differs from `last` in `last_keys` at most."""
         self._below = below
         self._changes = changes
         self._whole: dict[K, V] | None = None
@@ -43,7 +43,7 @@ class Layered(Mapping[K, V]):
 
     @property
     def whole(self) -> dict[K, V]:
-        """The same entries as one dict, for a look at all of them; made on first use, and then kept."""
+        """The entries as one dict, for iteration; cached."""
         if self._whole is None:
             merged = {**self._below, **self._changes}
             for key, value in self._changes.items():
@@ -63,7 +63,6 @@ class Layered(Mapping[K, V]):
     @overload
     def get(self, key: K, /, default: V | D) -> V | D: ...
     def get(self, key: K, default: Any = None) -> Any:
-        """Return the value of a key, or the default."""
         value = self._changes.get(key, self) if self._changes else self
         if value is self:
             return self._below.get(key, default)
@@ -79,15 +78,12 @@ class Layered(Mapping[K, V]):
         return self._length
 
     def keys(self) -> KeysView[K]:
-        """Return all keys."""
         return self.whole.keys()
 
     def values(self) -> ValuesView[V]:
-        """Return all values."""
         return self.whole.values()
 
     def items(self) -> ItemsView[K, V]:
-        """Return all keys with their values."""
         return self.whole.items()
 
     def __eq__(self, other: object) -> bool:
@@ -168,10 +164,7 @@ _BLOCK: Final = 256
 
 
 def between_common_ends(one: Sequence[V], other: Sequence[V]) -> tuple[slice, slice]:
-    """Return the parts of two sequences that remain without their common beginning and their common end.
-
-    Of two long sequences with few differences, that is found much faster than the differences themselves.
-    """
+    """Return the slices that remain without the common prefix and suffix: far cheaper than a diff."""
     shorter = min(len(one), len(other))
     begin = _common(one, other, shorter)
     end = _common(one[::-1], other[::-1], shorter - begin)
@@ -179,7 +172,7 @@ def between_common_ends(one: Sequence[V], other: Sequence[V]) -> tuple[slice, sl
 
 
 def _common(one: Sequence[V], other: Sequence[V], most: int) -> int:
-    """Return how many items are the same from the beginning on."""
+    """Return the length of the common prefix."""
     at = 0
     while at + _BLOCK <= most and one[at : at + _BLOCK] == other[at : at + _BLOCK]:
         at += _BLOCK

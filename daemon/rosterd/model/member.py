@@ -64,7 +64,7 @@ class AdminState(Enum):
 
 
 _FURTHER_OUT: Final = (AdminState.READY, AdminState.DRAIN, AdminState.MAINT)
-"""The states, each of which takes a server further out of the traffic than the one before."""
+"""The states, from least to most restrictive."""
 
 
 def _further_out(one: AdminState, other: AdminState) -> AdminState:
@@ -100,9 +100,9 @@ class Member:
     service_tags: Mapping[str, ServiceTags] = field(default_factory=dict)
 
     def tags_for(self, service: str) -> ServiceTags:
-        """Return what the tags say in a service: those for the service alone precede the plain ones.
+        """Return the values for one service: its own tags take precedence over the plain ones.
 
-        Of two states, the one that takes the server further out counts: a node that is drained drains everywhere.
+        Of two states the more restrictive counts: a drained node drains in all services.
         """
         own = self.service_tags.get(service)
         if own is None:
@@ -114,7 +114,7 @@ class Member:
         )
 
     def stray_states(self, services: Container[str]) -> list[str]:
-        """Return the tags `state.NAME=STATE` that take it out of none of these services, as after a rename."""
+        """Return the `state.NAME=STATE` tags that have no effect because NAME is not a service, as after a rename."""
         found = self.service_tags.items() if self.state is AdminState.READY else ()
         out = ((name, tags.state) for name, tags in found if tags.state is not AdminState.READY)
         return [f"state.{name}={state.value}" for name, state in out if name not in services]
@@ -122,8 +122,6 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Balancer:
-    """A member that is a balancer: its name for people, and its address."""
-
     name: str
     address: Address
 
@@ -223,7 +221,7 @@ class BalancerState:
     is_cut: bool = False
 
     def covers(self, service: str) -> bool:
-        """Return whether it is known what the balancer serves in this service, be it nothing."""
+        """Return whether `digests` is authoritative for this service, even if it has no entry."""
         return not self.is_cut or service <= max(self.digests, default="")
 
 

@@ -43,21 +43,18 @@ class AddServer:
 
     @property
     def name(self) -> str:
-        """Name of the server."""
         return self.server.name
 
 
 @dataclass(frozen=True, slots=True)
 class EnableChecks:
-    """Enable a server's health check."""
-
     service: str
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class IgnoreChecks:
-    """Have a server take traffic whatever its health check says; `EnableChecks` ends that."""
+    """Send traffic to a server regardless of its health check, until `EnableChecks`."""
 
     service: str
     name: str
@@ -100,8 +97,6 @@ class SetEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class SetState:
-    """Set a server's administrative state."""
-
     service: str
     name: str
     state: AdminState
@@ -125,15 +120,12 @@ class RemoveServer:
 
 
 CHECK_HOST = ":CHECK"
-"""Behind the name of a service, the key in the map whose value is the Host header of its health check."""
+"""Suffix of the map key, after the service's name, whose value is the Host header of its health check."""
 
 
 @dataclass(frozen=True, slots=True)
 class HostChange:
-    """Have a host lead to `service` in the map at `path`, as a new one or to another service than before; or remove it.
-
-    `name` is the host's key in the map.
-    """
+    """Add, set or delete the key `name` in the routing map at `path`; `service` is its value."""
 
     service: str
     name: str

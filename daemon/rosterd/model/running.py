@@ -124,7 +124,6 @@ class Running:
     stopping: bool = False
 
     def without(self, keys: Collection[ServerKey]) -> Running:
-        """Return the state without these servers."""
         if not keys:
             return self
         gone: dict[str, list[str]] = {}

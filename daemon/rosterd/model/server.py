@@ -41,12 +41,11 @@ class Server:
 
     @property
     def endpoint(self) -> tuple[Address, int]:
-        """Address and port of the server."""
         return self.address, self.port
 
     @property
     def is_by_hand(self) -> bool:
-        """True if an operator took the server out on HAProxy."""
+        """True if an operator set drain or maintenance on HAProxy."""
         return self.state is not AdminState.READY and self.weight > 0
 
     def with_weight(self, weight: int) -> Server:
@@ -69,11 +68,9 @@ class Backend:
 
     @cached_property
     def by_name(self) -> Mapping[str, Server]:
-        """The servers by name."""
         return {server.name: server for server in self.servers}
 
     def with_factor(self, check_interval_factor: int) -> Backend:
-        """Return the service with other check intervals."""
         return self._with_lines(replace(self, check_interval_factor=check_interval_factor), self.by_name)
 
     def with_servers(self, changes: Mapping[str, Server], gone: Iterable[str]) -> Backend:
@@ -87,7 +84,7 @@ class Backend:
 
     @staticmethod
     def _with_lines(backend: Backend, by_name: Mapping[str, Server]) -> Backend:
-        """Give a backend what it would otherwise compute from all of its servers."""
+        """Fill the cache of `by_name`, since computing it would visit all servers."""
         vars(backend)["by_name"] = by_name
         return backend
 
@@ -140,12 +137,12 @@ class ProxyOptions:
 
 @dataclass(frozen=True, slots=True)
 class ParsedConfig:
-    """A configuration text, parsed into parts.
+    """A parsed configuration.
 
-    `frame` has all lines but the server lines of members, without comments. `options` are those of the members'
-    servers. `template_servers` are the template's own servers in the services' sections, with the id of their line.
-    `structure` is the digest in the text, empty if it has none. `hosts` is the map from host
-    names to services that belongs to the text. `backends` are those of its backends that need no reload.
+    `structure` is the config hash in the text, empty if it has none. `frame` has all lines but the members' server
+    lines, without comments. `options` are those of the members' servers. `template_servers` are the static servers in
+    the services' sections, with the id of their line. `hosts` is the routing map that belongs to the configuration,
+    `backends` are its dynamic backends, and `proxies` has the options of each `backend` and `listen` section.
     """
 
     structure: str
@@ -159,21 +156,20 @@ class ParsedConfig:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ServerText:
-    """A configuration text whose server lines are apart, so that one of thousands is replaced without a new text.
+    """A rendered configuration in pieces, so that one of thousands of lines is replaced without joining them.
 
-    `lines` are those of each service, in the order of the text; `frame` is the text before, between and after them.
+    `lines` are the server lines of each service, in order; `frame` is the text before, between and after them.
     """
 
     frame: tuple[str, ...]
     lines: Mapping[str, tuple[str, ...]]
 
     def __str__(self) -> str:
-        """Return the text."""
         first, *rest = self.frame
         return first + "".join("".join((*lines, text)) for lines, text in zip(self.lines.values(), rest, strict=True))
 
     def __eq__(self, other: object) -> bool:
-        """Compare the texts; those of the same parts are not put together for that."""
+        """Compare the texts, without joining them if the pieces are equal."""
         if isinstance(other, ServerText) and (self.frame, self.lines) == (other.frame, other.lines):
             return True
         return str(self) == str(other) if isinstance(other, str | ServerText) else NotImplemented
@@ -194,10 +190,9 @@ class LineChange:
 class Desired:
     """The state that HAProxy should run.
 
-    `structure` is a digest of everything that is not a member's server line: two texts with equal digests differ in
-    members' servers at most. `written` is the whole configuration, each server with all its options. `contents` is the
-    parsed text; None if only servers are compared.
-    The `forced` servers take traffic whatever their health checks say.
+    `structure` is the config hash, of everything but the members' server lines. `written` is the rendered configuration
+    and `contents` its parsed form; without that, servers can be compared but not added. The `forced` servers take
+    traffic regardless of their health checks.
     """
 
     structure: str
@@ -208,7 +203,7 @@ class Desired:
 
     @cached_property
     def text(self) -> str:
-        """The configuration as one text, which takes a while among thousands of servers."""
+        """The configuration as one string; slow with thousands of servers."""
         return str(self.written)
 
     def has_text_of(self, other: Desired) -> bool:
@@ -217,7 +212,7 @@ class Desired:
         return is_alike and (self.written is other.written or self.text == other.text)
 
     def with_shares(self, backends: tuple[Backend, ...], forced: frozenset[ServerKey] = frozenset()) -> Desired:
-        """Return the state with other weights of the same servers; the text keeps those that HAProxy starts with."""
+        """Return the state with effective weights; the text keeps the weights that HAProxy starts with."""
         if forced == self.forced and all(one is other for one, other in zip(self.backends, backends, strict=True)):
             return self
         found = replace(self, backends=backends, forced=forced)

@@ -1,4 +1,4 @@
-"""Candidates: the members that may serve in a service, and the servers that they compete with."""
+"""Candidates: the server line that each member would get, and a summary of the servers that it competes with."""
 
 from __future__ import annotations
 
@@ -11,23 +11,21 @@ from rosterd.members.table import Matching
 from rosterd.members.validation import effective_address, template_tags
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Server, ServiceTags, Status
 from rosterd.model.layered import with_changes
-from rosterd.policy.hold import Held, Holding
+from rosterd.policy.hold import Held, HoldRules
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import ServiceSettings
 
-# The port of a member's server in each service.
-#
-# A node has one tag `port`, and may serve in several services, each at a port of its own. Rules, in this order:
+# --- ports -------------------------------------------------------------------------------------------------------
+
+# A node has one `port` tag, and may serve in several services. In this order:
 #
 # - The tag `port.NAME` is the port in the service NAME.
-# - The tag `port` is the port in the first service, in the order of the settings, that the member matches, and in those
-#   with the same `services.port` as that one. So a service that is added at another port never gets the first one's.
-# - Any other service has its `services.port`.
+# - The tag `port` applies to the first service, in the order of the settings, that the member matches, and to those
+#   with the same `services.port`. So a service that is added at another port never gets the first one's.
+# - Any other service uses its `services.port`.
 
 
 class Ports:
-    """The ports by these services and the tags of members."""
-
     def __init__(self, services: Iterable[ServiceSettings]) -> None:
         self.matching = Matching(services)
         self._are_alike = len({service.port for service in self.matching.services}) == 1
@@ -42,7 +40,7 @@ class Ports:
         return member.port
 
     def owner_of_plain(self, member: Member, service: ServiceSettings) -> ServiceSettings | None:
-        """Return the service for which the tag `port` of the member is meant; None if it counts in this service."""
+        """Return the service that the member's `port` tag applies to; None if it applies to this one."""
         if self._are_alike:
             return None
         first = self.matching.services_of(member.tags)[0]
@@ -50,7 +48,7 @@ class Ports:
 
 
 def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
-    """Return why an edit is rejected that changes the meaning of the tag `port` in another service; else nothing."""
+    """Return an error if new settings would move servers by changing which service the `port` tag applies to."""
     before = {each.name: each for each in old.matching.services}
     if _routing(old) == _routing(new):
         return ""
@@ -95,11 +93,14 @@ def _routing(ports: Ports) -> list[tuple[str, object, int]]:
     return [(each.name, each.match, each.port) for each in ports.matching.services]
 
 
+# --- candidates --------------------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True)
 class Candidate:
     """A server that may be served, and the hold that keeps it; `hold` is None for an alive member.
 
-    `as_last` replaces a server that its tag drains: it keeps the traffic that it has while no other server answers.
+    `as_last` is the undrained form of a server that its tag drains, used if it is the last healthy one.
     """
 
     server: Server
@@ -108,12 +109,11 @@ class Candidate:
 
     @property
     def why(self) -> str:
-        """The reason of the hold; empty for an alive member's server."""
         return self.hold.why if self.hold else ""
 
     @property
     def is_spare(self) -> bool:
-        """True if the server stays only while too few others serve, which `minimum.py` decides."""
+        """True if the server stays only while `rules.Minimum` needs it."""
         return self.hold is not None and self.hold.is_spare
 
 
@@ -128,7 +128,7 @@ def matching_members(entries: Mapping[str, Entry], matching: Matching[ServiceSet
 
 
 def candidates(
-    entries: Iterable[Entry], service: ServiceSettings, served: Mapping[str, Server], holding: Holding, ports: Ports
+    entries: Iterable[Entry], service: ServiceSettings, served: Mapping[str, Server], holding: HoldRules, ports: Ports
 ) -> Iterator[Candidate]:
     """Yield the servers that may be served, ordered by name; `served` are the present lines of the service.
 
@@ -144,7 +144,7 @@ def _name(entry: Entry) -> str:
 
 
 def _candidate(
-    entry: Entry, service: ServiceSettings, line: Server | None, holding: Holding, ports: Ports
+    entry: Entry, service: ServiceSettings, line: Server | None, holding: HoldRules, ports: Ports
 ) -> Candidate | None:
     match entry.status, entry.subject:
         case Status.ALIVE, Member() as member if service.matches(member.tags):
@@ -163,9 +163,9 @@ def _candidate(
 
 
 def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, line: Server) -> Server:
-    """Return the held line, unless the member's tags take the server out: the line may not have them yet.
+    """Return the held line, with a drain or maintenance tag applied.
 
-    They may have come together with the failure of the node, or beside another tag that does not parse.
+    Such a tag may have arrived together with the failure of the node, or beside an invalid tag.
     """
     state = AdminState.READY
     match subject:
@@ -179,7 +179,7 @@ def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, l
 
 
 def _with_tags(line: Server, subject: Member | Quarantined | None, service: ServiceSettings) -> Server:
-    """Return a held line with the tags of its member, which HAProxy did not know when a daemon inherited the line."""
+    """Add the member's template tags, which a line inherited from HAProxy lacks."""
     if not isinstance(subject, Member):
         return line
     tags = template_tags(subject.tags, service.tags)
@@ -187,19 +187,19 @@ def _with_tags(line: Server, subject: Member | Quarantined | None, service: Serv
 
 
 def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | None:
-    """Return the line with the traffic that the tag `state=drain` would remove; None if the server has none."""
+    """Return the server as it was before `state=drain`; None if it had no traffic to lose."""
     if server.state is not AdminState.DRAIN or line is None or line.weight == 0 or line.endpoint != server.endpoint:
         return None
     return Candidate(replace(server, weight=line.weight, state=AdminState.READY), hold)
 
 
 def _line(member: Member, service: ServiceSettings, line: Server | None, ports: Ports) -> Server:
-    """Return the server line that the member's tags give: the present line itself if that says the same."""
+    """Return the server line that the member's tags give; the same object if nothing has changed."""
     tags = member.tags_for(service.name)
     port, shown = ports.port_of(member, service), template_tags(member.tags, service.tags)
     values = member.address, port, _weight(tags, service), tags.state, shown
     if line is None:
-        return Server(member.name, 0, *values)  # ids.py gives it its id
+        return Server(member.name, 0, *values)  # `rules.with_ids` assigns the id
     if (line.address, line.port, line.weight, line.state, line.tags) == values:
         return line
     return Server(member.name, line.id, *values)
@@ -212,94 +212,81 @@ def _weight(tags: ServiceTags, service: ServiceSettings) -> int:
     return service.weight if tags.weight is None else tags.weight
 
 
-# What the servers of one service have taken: addresses with ports, and ids.
-#
-# It follows each change, so that a server that joins is compared with thousands of others by one look.
+# --- the other servers, for incremental decisions ----------------------------------------------------------------
 
 _Endpoint: TypeAlias = tuple[int, int]
-"""Number of the address that requests really reach, and port: numbers are compared faster than addresses."""
+"""The effective address as an integer, which compares faster, and the port."""
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
-    """The endpoints and the ids, each with the name of its server."""
+class InUse:
+    """An index of a service's endpoints and ids, so that a new server is checked against thousands by one lookup."""
 
     endpoints: Mapping[_Endpoint, str]
     ids: Mapping[int, str]
 
     @classmethod
-    def of(cls, servers: Iterable[Server]) -> Taken:
-        """Return what these servers have taken."""
+    def of(cls, servers: Iterable[Server]) -> InUse:
         servers = tuple(servers)
         return cls({endpoint_of(each): each.name for each in servers}, {each.id: each.name for each in servers})
 
-    def after(self, left: Collection[Server], came: Collection[Server]) -> Taken:
-        """Return what is taken after these servers `left` and others `came`.
-
-        A server that has changed left as it was, and came as it is.
-        """
-        return Taken(
+    def after(self, left: Collection[Server], came: Collection[Server]) -> InUse:
+        """Return the updated index. A changed server is in both: in `left` as it was, in `came` as it is."""
+        return InUse(
             with_changes(self.endpoints, {endpoint_of(each): each.name for each in came}, map(endpoint_of, left)),
             with_changes(self.ids, {each.id: each.name for each in came}, [each.id for each in left]),
         )
 
 
-NOTHING: Final = Taken({}, {})
+NOTHING: Final = InUse({}, {})
 
 
 def endpoint_of(server: Server) -> tuple[int, int]:
-    """Return the server's address as a number, and its port."""
     return int(effective_address(server.address)), server.port
 
 
-# The servers of a service that stay as they are while the rules look at the rest.
-#
-# A rule that compares servers needs to know of these only how many there are, and how many answer.
-
-
-class OthersConcerned(Exception):
-    """A rule would change one of the other servers too, so it has to look at all of them."""
+class NeedsFullDecision(Exception):
+    """A rule would change one of the other servers too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Others:
-    """How many other servers there are, and how many of them take traffic, by the state of their check.
+class OtherServers:
+    """The servers of a service that an incremental decision leaves alone.
 
-    Once enough of them answer, the rest is not counted. `taken` is what the service has taken, and `names` are the
-    servers that are not among the others.
+    Those that take traffic are counted by health; counting stops once enough are healthy. `taken` indexes all servers
+    of the service, and `names` are those that are being decided.
     """
 
     number: int = 0
     answering: int = 0
     unchecked: int = 0
     failing: int = 0
-    taken: Taken = NOTHING
+    taken: InUse = NOTHING
     names: frozenset[str] = frozenset()
 
     @property
     def may_answer(self) -> bool:
-        """True if one of them answers, or has a check without a result."""
+        """True if one of them is healthy or not checked yet."""
         return self.answering + self.unchecked > 0
 
     @property
     def take_traffic(self) -> bool:
-        """True if one of them takes traffic."""
         return self.answering + self.unchecked + self.failing > 0
 
     def have_id(self, number: int) -> bool:
-        """Return whether one of them has this id."""
         return self._include(self.taken.ids.get(number))
 
     def have_place_of(self, server: Server) -> bool:
-        """Return whether one of them has the address and port of a server."""
         return self._include(self.taken.endpoints.get(endpoint_of(server)))
 
     def _include(self, name: str | None) -> bool:
         return name is not None and name not in self.names
 
     @classmethod
-    def beside(cls, names: frozenset[str], backend: Backend, taken: Taken, view: PolicyInput, enough: int) -> Others:
-        """Return the servers of a service apart from these; `enough` is how many answering ones need to be counted."""
+    def beside(
+        cls, names: frozenset[str], backend: Backend, taken: InUse, view: PolicyInput, enough: int
+    ) -> OtherServers:
+        """Summarize the servers apart from `names`, counting up to `enough` healthy ones."""
         checks: Counter[bool | None] = Counter()
         for server in backend.servers:
             if server.weight > 0 and server.name not in names:
@@ -316,5 +303,5 @@ class Others:
         )
 
 
-NO_OTHERS = Others()
-"""For a decision about all servers."""
+NO_OTHERS = OtherServers()
+"""For a full decision."""

@@ -1,17 +1,16 @@
-"""The pace of health checks: HAProxy checks thousands of servers less often than a few. Pure.
+"""Longer health check intervals for services with thousands of servers.
 
 Each check is a connection. With 10,000 servers and an interval of 2 s there would be 5,000 a second, which fills the
-kernel's table of tracked connections within a minute; then the clients' connections fail too. Rules:
+kernel's connection tracking table within a minute; then clients' connections fail too.
 
-- All services together have at most `proxy.max_checks_per_s` checks of servers that are up.
-- If there are more, the interval of the service with the most checks a second is doubled, again and again. A small
-  service beside a large one keeps its interval.
-- Each new interval needs a reload. So all intervals stay while the checks use less than the limit, and at least half of
-  three quarters of it: a cluster that grows and shrinks by a few members keeps them.
-- Else all services get new intervals, with which the checks use at most three quarters of the limit. Otherwise each
-  further server among a thousand services would need a reload for the interval of one of them. The same goes for the
-  first intervals of several services. The first interval of a single one leaves a little room, so that the next members
-  that join need no reload.
+- All services together get at most `proxy.max_checks_per_s` checks of servers that are up.
+- Above that, the interval of the service with the highest check rate is doubled, repeatedly. A small service beside a
+  large one keeps its interval.
+- A new interval needs a reload, so there is hysteresis: all intervals stay while the checks use between 3/8 of the
+  limit and all of it.
+- Outside that range all services get new intervals that use at most 3/4 of the limit. Otherwise each new server among a
+  thousand services would cause a reload. The same holds at the start if several services are slowed. A single one
+  leaves a little headroom, so that the next members join without a reload.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _PART_AFTER_CHANGE = 0.75
 def paced(
     backends: Sequence[Backend], settings: Settings, tracking: Container[str], before: Sequence[Backend]
 ) -> tuple[Backend, ...]:
-    """Return the services with the factors of their check intervals; `before` has them with the last factors.
+    """Return the backends with their check interval factors; `before` has the previous factors.
 
     The services in `tracking` have no checks: their servers take their health from another service.
     """

@@ -9,24 +9,19 @@ from typing import Final
 
 from rosterd.members.table import Table
 from rosterd.model import Backend, Quarantined, ServerKey, Status
-from rosterd.policy.candidates import Ports, Taken, matching_members
+from rosterd.policy.candidates import InUse, Ports, matching_members
 from rosterd.policy.exclusions import TRACKS_ABSENT, Category, Exclusion
 from rosterd.policy.hold import DRAINED, Held, isolation, next_end
 from rosterd.policy.inputs import PolicyInput, ServersByBackend
 from rosterd.policy.rules import Rules
 from rosterd.settings import PolicySettings, ServiceSettings
 
-# Tracking: servers that have the health of the same member's server in another service (`track` in the template).
-#
-# HAProxy refuses a text in which a server tracks one that the text lacks. A service that tracks another one therefore
-# has
-# only members that the other one has: a single server more would keep every later change out.
-
 
 def untracked(backends: Iterable[Backend], tracked_services: Mapping[str, str]) -> Iterator[ServerKey]:
-    """Yield the servers that would track a server which its service lacks.
+    """Yield the servers that would `track` a server that is not configured.
 
-    `tracked_services` has the tracked service of each service that tracks one, which may track a third one itself.
+    HAProxy rejects such a configuration, so one of them would block every later change. `tracked_services` has the
+    service that each service tracks; there may be chains.
     """
     if not tracked_services:
         return
@@ -43,10 +38,10 @@ def untracked(backends: Iterable[Backend], tracked_services: Mapping[str, str]) 
 
 @dataclass(frozen=True)
 class Decision:
-    """The servers of each service, and the reasons that an operator should know.
+    """The servers of each service, with the holds and exclusions.
 
-    `guard` is the reason why removals are frozen, empty if they are not. `guard_overridden` is the reason why they
-    would be without the operator's override. `review_at` is when time alone may change the decision, None if it cannot.
+    `guard` is why the isolation guard is engaged, empty if it is not. `guard_overridden` is why it would be without the
+    operator's override. `review_at` is when time alone may change the decision, None if it cannot.
     """
 
     backends: tuple[Backend, ...]
@@ -59,12 +54,11 @@ class Decision:
 
     @cached_property
     def lines(self) -> ServersByBackend:
-        """The decided server lines, as the next decision's `View.served`."""
+        """The servers by service and name: the next decision's `PolicyInput.served`."""
         return {backend.service: backend.by_name for backend in self.backends}
 
     @cached_property
     def holds(self) -> Mapping[str, Mapping[str, Held]]:
-        """The holds by service and server."""
         found: dict[str, dict[str, Held]] = {}
         for hold in self.held:
             found.setdefault(hold.service, {})[hold.name] = hold
@@ -72,7 +66,6 @@ class Decision:
 
     @cached_property
     def excluded(self) -> Mapping[Category, Sequence[Exclusion]]:
-        """The exclusions of each category."""
         return {key: [each for each in self.exclusions if each.kind.category is key] for key in Category}
 
     @cached_property
@@ -84,17 +77,17 @@ class Decision:
         return found
 
     @cached_property
-    def taken(self) -> Mapping[str, Taken]:
-        """What the servers of each service have taken, so that no other one gets it."""
-        return {backend.service: Taken.of(backend.servers) for backend in self.backends}
+    def taken(self) -> Mapping[str, InUse]:
+        """The endpoints and ids in use in each service."""
+        return {backend.service: InUse.of(backend.servers) for backend in self.backends}
 
     @cached_property
     def loose_holds(self) -> tuple[Held, ...]:
         """The holds that last only while too few other servers serve."""
         return tuple(hold for hold in self.held if hold.is_spare or hold.why == DRAINED)
 
-    def following(self, past: Decision, taken: Mapping[str, Taken]) -> Decision:
-        """Return the decision itself, with values that would otherwise be computed from all servers."""
+    def following(self, past: Decision, taken: Mapping[str, InUse]) -> Decision:
+        """Fill the caches from the past decision, since computing them would visit all servers."""
         vars(self)["taken"] = taken
         if self.held is past.held:
             vars(self).update(holds=past.holds, loose_holds=past.loose_holds)
@@ -104,13 +97,11 @@ class Decision:
 
 
 NO_DECISION: Final = Decision((), (), (), (), guard="", guard_overridden="", review_at=None)
-"""What holds before the first decision."""
 
 
 def decide(
     table: Table, services: Iterable[ServiceSettings], view: PolicyInput, limits: PolicySettings, now: float
 ) -> Decision:
-    """Return the decision for all services."""
     ports = Ports(services)
     reason = isolation(table, view, limits)
     guarded = bool(reason) and not view.guard_overridden
@@ -121,10 +112,10 @@ def decide(
     exclusions: list[Exclusion] = []
     for service in ports.matching.services:
         names = dict.fromkeys((*matching.get(service.name, ()), *view.served.get(service.name, ())))
-        lineup = rules.lineup(service, names)
-        backends.append(Backend(service.name, lineup.servers))
-        held += lineup.held
-        exclusions += lineup.exclusions
+        result = rules.apply(service, names)
+        backends.append(Backend(service.name, result.servers))
+        held += result.held
+        exclusions += result.exclusions
     decision = Decision(
         backends=tuple(backends),
         held=tuple(held),

@@ -1,4 +1,12 @@
-"""Holds and the isolation guard: when a server stays although its member is not alive."""
+"""Holds: servers that keep their line although their member is not alive, or has invalid tags.
+
+Each kind of hold has its own timeout. After it the server is a spare, and stays only if `rules.Minimum` needs it.
+
+The isolation guard: this balancer is probably cut off while the local agent reports a bad health score or does not
+respond, or while more than `guard_failed_ratio` of a service's servers (at least two) are failed or unseen. Holds of
+such servers do not expire meanwhile, unless an operator overrides the guard. Only servers that once passed a health
+check count.
+"""
 
 from __future__ import annotations
 
@@ -14,22 +22,17 @@ from rosterd.policy.exclusions import Exclusion
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import PolicySettings
 
-# Holds: servers that keep their line although their member is not alive, or no longer parses.
-#
-# Each kind of hold has its own time. A server without such a time, or after it, is a spare: `minimum.py` decides which
-# spares stay.
-
 QUARANTINED = "quarantined"
-"""The member is alive and does not parse."""
+"""The member is alive and invalid."""
 
 OVERDUE = "overdue"
-"""The time of the hold is over; the server is a spare."""
+"""The hold has expired; the server is a spare."""
 
 LEFT = "left"
 """The member has left, or its tags no longer match the service; the server is a spare."""
 
 DRAINED = "drained"
-"""The tag `state` of the member is `drain`, and the server keeps its traffic because no other server answers."""
+"""The member is tagged `state=drain`, and the server keeps its traffic because no other server is healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,7 @@ class Held:
 
 
 @dataclass(frozen=True, slots=True)
-class Holding:
+class HoldRules:
     """The rules of holds for one service at one moment."""
 
     service: str
@@ -66,13 +69,12 @@ class Holding:
         return self.view.has_never_passed(self.service, entry.name)
 
     def of_quarantined(self, entry: Entry) -> Held:
-        """Return the hold of an alive member that does not parse; while the agent is silent it may have been mended."""
+        """The hold does not expire while the agent is unreachable: the tags may have been corrected meanwhile."""
         since = entry.since if entry.unfit_since is None else entry.unfit_since
         is_over = self.view.agent_answers and self.now >= since + self.limits.quarantine_hold_s
         return Held(self.service, entry.name, since, OVERDUE if is_over else QUARANTINED)
 
     def of_failed_or_unseen(self, entry: Entry) -> Held:
-        """Return the hold of a member that is failed or unseen."""
         why = entry.status.value if self._keeps(entry) else OVERDUE
         return Held(self.service, entry.name, entry.since, why)
 
@@ -81,7 +83,6 @@ class Holding:
         return Held(self.service, entry.name, entry.since, LEFT)
 
     def of_drained(self, entry: Entry) -> Held:
-        """Return the hold of an alive member that its tag drains."""
         return Held(self.service, entry.name, entry.since, DRAINED)
 
     def _keeps(self, entry: Entry) -> bool:
@@ -93,9 +94,9 @@ class Holding:
 
 
 def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None:
-    """Return when the hold ends by time; None for one that lasts until another server answers, or the tag changes.
+    """Return when the hold expires; None if it lasts until another server is healthy, or the tag changes.
 
-    `answers` is whether the server's own health check passes, or is not known.
+    `answers` is whether the server's own health check passes, or has no result.
     """
     if hold.why == QUARANTINED:
         return hold.since + limits.quarantine_hold_s
@@ -105,7 +106,7 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None
 
 
 def next_end(held: Iterable[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
-    """Return when the next of these ends; None if none does. In between, health decides, and has a timer of its own."""
+    """Return the earliest future expiry, if any. Changes of health trigger a decision by themselves."""
     spans = {QUARANTINED: (limits.quarantine_hold_s,), OVERDUE: (), LEFT: (), DRAINED: ()}
     usual = (limits.hold_s, limits.max_hold_s)
     ends = [hold.since + span for hold in held for span in spans.get(hold.why, usual)]
@@ -136,7 +137,7 @@ def isolation(
 
 
 def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
-    """Return how many servers of each service are failed or unseen, and count."""
+    """Count the failed or unseen servers of each service that matter to the guard."""
     entries, found = plain(table.entries), dict[str, int]()
     for service, lines in view.served.items():
         if service in suspects:

@@ -1,15 +1,13 @@
-"""Makes the next decision from the last one when few members join, leave, fail or change their tags.
+"""Derives the next decision from the last one when few members join, leave, fail or change their tags.
 
-A whole decision passes every member through every rule. Most servers are those of alive members that no rule keeps from
-the traffic, and a change of one member does not concern them. So only these pass: the members that have changed, and
-those that a rule treats in a special way, such as damped ones. Rules:
+A full decision passes every member through every rule. Here only the changed members pass, and those that are excluded,
+spare or in a manual state. Of all other servers the rules know only how many there are and how many are healthy.
 
-- The result is the same as that of `decide`. If that is not certain, the result is None, and the caller calls `decide`.
-- The rules know of all other servers how many they are, and how many of them answer (`others`).
-- A hold stays until its time is over, or the health of its server, its member or the guard changes: half of a cluster
-  may be held.
-- A member concerns the services that its tags match, before or after, and those in which it is treated specially. All
-  other services stay as they are: health decides only about servers that are held or have just been drained.
+- The result equals that of `decide`. Where that is not certain it is None, and the caller calls `decide`.
+- A hold is not examined again until it expires or its server's health, its member or the guard changes: half of a
+  cluster may be held.
+- A member affects the services that its tags match, before or after, and those that treat it specially. All others stay
+  as they are, because health matters only for servers that are held or have just been drained.
 """
 
 from __future__ import annotations
@@ -21,18 +19,18 @@ from itertools import chain
 from rosterd.members.table import Table, alive_address, changed_names
 from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy.candidates import Others, OthersConcerned, Ports, Taken
+from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports
 from rosterd.policy.decision import Decision
 from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
 from rosterd.policy.hold import Held, isolation, next_end
 from rosterd.policy.inputs import PolicyInput
-from rosterd.policy.rules import Lineup, Rules
+from rosterd.policy.rules import Rules, ServiceDecision
 from rosterd.settings import PolicySettings, ServiceSettings
 
 
 @dataclass(frozen=True, slots=True)
 class Past:
-    """A decision with the members and the view that it was made from."""
+    """A decision with its input."""
 
     table: Table
     view: PolicyInput
@@ -58,7 +56,7 @@ def decide_changes(
     for key in _ended_holds(past, view, changed, now, guarded=guarded):
         concerned.setdefault(key[0], set()).add(key[1])
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
-    backends, taken, lineups = list(past.decision.backends), dict(past.decision.taken), list[Lineup]()
+    backends, taken, results = list(past.decision.backends), dict(past.decision.taken), list[ServiceDecision]()
     full = past.decision.left_out
     for place, service in enumerate(ports.matching.services):
         if service.name not in concerned and service.name not in full:
@@ -66,12 +64,12 @@ def decide_changes(
         backend, before = backends[place], taken[service.name]
         names = concerned.setdefault(service.name, set())
         try:
-            lineups.append(lineup := _lineup(rules, service, names, backend, before, full.get(service.name)))
-        except OthersConcerned:
+            results.append(result := _decide_service(rules, service, names, backend, before, full.get(service.name)))
+        except NeedsFullDecision:
             return None
-        backends[place], taken[service.name] = _after(backend, before, names, lineup.servers)
-    held = _held_after(past.decision, concerned, tuple(hold for lineup in lineups for hold in lineup.held))
-    exclusions = tuple(chain.from_iterable(lineup.exclusions for lineup in lineups))
+        backends[place], taken[service.name] = _after(backend, before, names, result.servers)
+    held = _held_after(past.decision, concerned, tuple(hold for result in results for hold in result.held))
+    exclusions = tuple(chain.from_iterable(result.exclusions for result in results))
     if exclusions == past.decision.exclusions:
         exclusions = past.decision.exclusions  # later stages compare by identity
     return replace(
@@ -87,7 +85,7 @@ def decide_changes(
 
 
 def _has_same_basis(past: Past, view: PolicyInput) -> bool:
-    """Return whether the view is one that follows the past decision, and no rule for all servers has changed."""
+    """Return whether the input continues the past decision, and nothing has changed that affects all servers."""
     before = past.view
     return (
         view.served is past.decision.lines
@@ -105,17 +103,18 @@ def _by_service(keys: Iterable[ServerKey]) -> dict[str, set[str]]:
 
 
 def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping[str, Iterable[str]]:
-    """Return these servers and all held ones, by service."""
     services = decision.holds.keys() | concerned.keys()
     return {each: decision.holds.get(each, {}).keys() | concerned.get(each, set()) for each in services}
 
 
 def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
-    """Yield the servers that a rule treats in a special way, apart from those whose hold has a time."""
+    """Yield the servers that each decision examines again: spare, excluded, or in a manual state."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
     for category, exclusions in decision.excluded.items():
-        for each in () if category is Category.FULL else exclusions:  # `_lineup` decides when to look at those again
+        for each in (
+            () if category is Category.FULL else exclusions
+        ):  # `_decide_service` decides when to look at those again
             yield each.service, each.name
             if each.by:
                 yield each.service, each.by
@@ -133,7 +132,7 @@ def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[Ser
 def _ended_holds(
     past: Past, view: PolicyInput, changed: Iterable[str], now: float, *, guarded: bool
 ) -> Iterable[ServerKey]:
-    """Return the held servers whose hold may be over, or another one."""
+    """Return the held servers whose hold may have expired or changed its kind."""
     decision, before = past.decision, past.view
     is_same_time = decision.review_at is None or now < decision.review_at
     if not is_same_time or bool(decision.guard) != guarded or before.agent_answers != view.agent_answers:
@@ -146,7 +145,7 @@ def _ended_holds(
 def _review_at(
     past: Decision, held: tuple[Held, ...], exclusions: tuple[Exclusion, ...], limits: PolicySettings, now: float
 ) -> float | None:
-    """Return when time alone may change the decision: as before while the same servers wait."""
+    """Reuse the past review time while holds and exclusions are the same."""
     is_same = held is past.held and exclusions is past.exclusions and (past.review_at is None or now < past.review_at)
     return past.review_at if is_same else next_end(held, exclusions, limits, now)
 
@@ -176,42 +175,42 @@ def _matches(past: Past, table: Table, ports: Ports, view: PolicyInput, changed:
                 yield from ((service.name, name) for service in ports.matching.services_of(before.tags))
 
 
-def _lineup(
+def _decide_service(
     rules: Rules,
     service: ServiceSettings,
     names: set[str],
     backend: Backend,
-    taken: Taken,
+    taken: InUse,
     full: Mapping[str, Exclusion] | None,
-) -> Lineup:
-    """Return the servers of the concerned members, whose `names` grow by those that a full service may take now."""
+) -> ServiceDecision:
+    """Decide about `names`. In a full service that may have room now, the waiting members are added to `names`."""
     enough = max(1, service.min_servers)
-    others = Others.beside(frozenset(names), backend, taken, rules.view, enough)
-    lineup = rules.lineup(service, names, others)
+    others = OtherServers.beside(frozenset(names), backend, taken, rules.view, enough)
+    result = rules.apply(service, names, others)
     if full is None:
-        return lineup
-    if others.answering >= enough and _stays_full(full, names, backend, lineup, rules.view):
-        return replace(lineup, exclusions=(*lineup.exclusions, *full.values()))
+        return result
+    if others.answering >= enough and _stays_full(full, names, backend, result, rules.view):
+        return replace(result, exclusions=(*result.exclusions, *full.values()))
     names.update(full)
-    return rules.lineup(service, names, Others.beside(frozenset(names), backend, taken, rules.view, enough))
+    return rules.apply(service, names, OtherServers.beside(frozenset(names), backend, taken, rules.view, enough))
 
 
 def _stays_full(
-    full: Mapping[str, Exclusion], names: set[str], backend: Backend, lineup: Lineup, view: PolicyInput
+    full: Mapping[str, Exclusion], names: set[str], backend: Backend, result: ServiceDecision, view: PolicyInput
 ) -> bool:
-    """Return whether a service certainly keeps its servers, each at its place, and leaves out the same members."""
+    """Return whether a full service certainly keeps its servers and endpoints, and leaves out the same members."""
     served, service = backend.by_name, backend.service
     return (
-        not any(each.kind is SERVICE_FULL for each in lineup.exclusions)
+        not any(each.kind is SERVICE_FULL for each in result.exclusions)
         and {name: served[name].endpoint for name in names if name in served}
-        == {server.name: server.endpoint for server in lineup.servers}
+        == {server.name: server.endpoint for server in result.servers}
         and full.keys().isdisjoint(names)
         and not any(view.has_never_passed(service, name) for name in served)  # such a server gives way to some others
     )
 
 
-def _after(backend: Backend, taken: Taken, names: Iterable[str], servers: Iterable[Server]) -> tuple[Backend, Taken]:
-    """Return a service after the members with these names have got these servers, and what is taken then."""
+def _after(backend: Backend, taken: InUse, names: Iterable[str], servers: Iterable[Server]) -> tuple[Backend, InUse]:
+    """Return the backend and its index after the members in `names` have got these servers."""
     served, lines = backend.by_name, {server.name: server for server in servers}
     gone = [name for name in names if name in served and name not in lines]
     changes = {name: server for name, server in lines.items() if served.get(name) != server}

@@ -13,20 +13,10 @@ from rosterd.model import Address, AdminState, Endpoint, Running, RunningServer,
 from rosterd.model.layered import changed_keys, plain, with_changes
 from rosterd.settings import ServiceSettings
 
-# Which members served at an address and port before, so that a member that was absent gets its place back.
-#
-# Pure. While a member is absent for a moment, another one may claim its address and port, and would keep them for good.
-# So the names that served in a place are remembered in the order in which they came. Rules:
-#
-# - Only service counts: a server without traffic is no use of an endpoint.
-# - A name that lost its place is forgotten `max_hold_s` later, because addresses get reused.
-# - The memory is bounded: the earliest `MAX_NAMES` of a place, and the `MAX_PLACES` that were lost last.
-
 MAX_NAMES: Final = 8
 MAX_PLACES: Final = 20_000
 
 ServersByBackend: TypeAlias = Mapping[str, Mapping[str, Server]]
-"""Server lines by service and server name."""
 
 Place: TypeAlias = tuple[str, Address, int]
 """Service, address and port."""
@@ -34,7 +24,7 @@ Place: TypeAlias = tuple[str, Address, int]
 
 @dataclass(frozen=True, slots=True)
 class EndpointUse:
-    """A member that served in a place; it is forgotten at `until`, which is infinity while it has the place."""
+    """A member that served at an endpoint; it is forgotten at `until`, which is infinite while it is still there."""
 
     name: str
     until: float = math.inf
@@ -45,9 +35,13 @@ EndpointUses: TypeAlias = Mapping[Place, tuple[EndpointUse, ...]]
 
 @dataclass(frozen=True, slots=True)
 class EndpointHistory:
-    """The members of each place; in those `with_former` some are remembered that have lost it.
+    """The members that served at each endpoint, in order, so that one that was briefly absent gets it back.
 
-    None of these is forgotten before `next_end`.
+    Otherwise another member could claim the endpoint meanwhile and keep it for good. A server without traffic leaves no
+    history. A former member is forgotten after `max_hold_s`, because addresses get reused. Memory is bounded: the first
+    `MAX_NAMES` of an endpoint, and the `MAX_PLACES` endpoints that were used last.
+
+    `with_former` are the endpoints that remember a former member; none of these expires before `next_end`.
     """
 
     uses: EndpointUses = field(default_factory=dict)
@@ -57,9 +51,9 @@ class EndpointHistory:
     def after(
         self, before: ServersByBackend, lines: ServersByBackend, max_hold_s: float, now: float
     ) -> EndpointHistory:
-        """Return the history once these lines are served; `before` are those by which it was updated last.
+        """Return the history once `lines` are served; `before` are the lines of the last update.
 
-        Only places that a server has come to or gone from are looked at; and, once one of them may end, all memories.
+        Only changed endpoints are visited, and those in `with_former` once `next_end` has passed.
         """
         holders = dict(_changed_places(before, lines))
         is_due = now >= self.next_end
@@ -83,7 +77,7 @@ class EndpointHistory:
 
 
 def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[Place, Server | None]]:
-    """Yield the places of servers that have gone or are different, and then those of servers that are new."""
+    """Yield the endpoints that changed servers had, with None, and then those that they have now."""
     for service in before.keys() | lines.keys():
         old, new = before.get(service, {}), lines.get(service, {})
         changed = changed_keys(old, new)
@@ -108,14 +102,14 @@ def _updated(
 
 
 TemplateServers = Mapping[str, Mapping[str, int | None]]
-"""The template's own servers, by service and name, with the id of their line (None if it has none)."""
+"""The static servers, by service and name, with the id of their line (None if it has none)."""
 
 EVERY_ADDRESS = (IPv4Address("0.0.0.0"), IPv6Address("::"))  # noqa: S104  the addresses of a bind that names none
 
 
 @dataclass(frozen=True, slots=True)
 class Own:
-    """The endpoints on which the balancer itself listens: its `binds`; a bind on every address has all `addresses`."""
+    """The endpoints on which the balancer listens. A wildcard bind covers all of its `addresses`."""
 
     addresses: frozenset[Address] = frozenset()
     binds: frozenset[Endpoint] = frozenset()
@@ -163,11 +157,10 @@ class PolicyInput:
     answered: Container[ServerKey] | None = field(default=None, compare=False)
 
     def has_answered(self, service: str, name: str) -> bool:
-        """Return whether the server's check is known to have passed once."""
         return self.answered is not None and (service, name) in self.answered
 
     def count_for_guard(self, service: str, names: Iterable[str]) -> int:
-        """Return how many of these count: the failure of a server that never answered is no sign of isolation."""
+        """Count those that ever passed a check: the failure of any other is no sign of isolation."""
         if self.answered is None:
             return sum(1 for _ in names)
         answered = plain(self.answered) if isinstance(self.answered, Mapping) else self.answered
@@ -182,7 +175,7 @@ class PolicyInput:
 def inherited_lines(
     running: Running, services: Iterable[ServiceSettings], template_servers: TemplateServers
 ) -> ServersByBackend:
-    """Return the members' server lines that HAProxy runs already, as the first decision's `View.served`."""
+    """Return the members' server lines that HAProxy runs already, as the first decision's `PolicyInput.served`."""
     return {
         service.name: {
             server.name: Server(
@@ -206,7 +199,7 @@ def answer_of(server: RunningServer) -> bool | None:
 
 
 def answers_in(running: Running) -> Mapping[ServerKey, bool]:
-    """Return whether the health check of each (service, server) passes, as `View.answering`.
+    """Return whether the health check of each (service, server) passes, as `PolicyInput.answering`.
 
     HAProxy reports a new server as up before the first result of its check; such a server is absent.
     """

@@ -1,4 +1,4 @@
-"""The rules that turn a service's candidates into servers or exclusions."""
+"""The rules that turn a service's candidates into servers or exclusions. `Rules.apply` runs them in order."""
 
 from __future__ import annotations
 
@@ -10,23 +10,33 @@ from typing import Final
 from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
 from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status
-from rosterd.policy.candidates import NO_OTHERS, Candidate, Others, OthersConcerned, Ports, candidates, endpoint_of
+from rosterd.policy.candidates import (
+    NO_OTHERS,
+    Candidate,
+    NeedsFullDecision,
+    OtherServers,
+    Ports,
+    candidates,
+    endpoint_of,
+)
 from rosterd.policy.exclusions import LOCAL_PORT, NAME_IN_TEMPLATE, OUTSIDE_NETWORKS, OWN_LISTENER, Exclusion, Kind
-from rosterd.policy.hold import LEFT, OVERDUE, Held, Holding
+from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.settings import PolicySettings, ServiceSettings
 
-# Admission: a member that flaps is damped for as long as `flap_damping.py` computes.
-#
-# A damped member without a server in the service gets none. A damped member with a server keeps that line: the member
-# can
-# take it out of the traffic but not back in, and cannot move it, until the damping ends. If no other server would
-# serve,
-# the member is admitted, unless it is damped strictly.
+# --- flap damping ------------------------------------------------------------------------------------------------
+
+# A damped member without a server gets none. One with a server keeps that line: until the damping ends, it can drain
+# the server, but can neither bring it back nor move it. If no other server would serve, the member is admitted, unless
+# it is damped strictly.
 
 
 def admitted(
-    service: str, wanted: list[Candidate], served: Mapping[str, Server], view: PolicyInput, others: Others = NO_OTHERS
+    service: str,
+    wanted: list[Candidate],
+    served: Mapping[str, Server],
+    view: PolicyInput,
+    others: OtherServers = NO_OTHERS,
 ) -> tuple[list[Candidate], list[Exclusion]]:
     """Return the candidates that are admitted, and the damped ones. A member that flaps is better than no server."""
     inside: list[Candidate] = []
@@ -57,6 +67,13 @@ def _kept(server: Server, line: Server | None) -> Server | None:
     return replace(server, weight=line.weight) if server.weight > 0 else server
 
 
+# --- addresses and names -----------------------------------------------------------------------------------------
+
+# No member serves from outside `networks`, from loopback unless `networks` names it, at an address and port on which
+# the balancer listens, or at another port of this machine that `own_ports` does not name. Otherwise any program that
+# reaches the gossip port could direct requests to anything that this machine can connect to.
+
+
 def split_barred(
     service: str, wanted: Iterable[Candidate], check: Callable[[Server], tuple[Kind, str] | None]
 ) -> tuple[list[Candidate], list[Exclusion]]:
@@ -74,10 +91,10 @@ def split_barred(
 
 @dataclass(frozen=True, slots=True)
 class AddressRules:
-    """The rules for the servers of one service.
+    """The address and name rules of one service.
 
-    There may be thousands of servers, and Python hashes and compares addresses slowly. So the numbers of addresses are
-    looked up first, and `networks` has version, first number and mask.
+    Python hashes and compares addresses slowly, and there may be thousands. So addresses are looked up as integers
+    first, and `networks` has version, network address and mask.
     """
 
     own: Own
@@ -130,17 +147,16 @@ def _shown(address: Address) -> str:
     return f"{address}" if target == address else f"{address}, which leads to {target},"
 
 
-# Conflicts: one address and port is served once in a service, in whichever notation members give the address.
+# --- endpoint conflicts ------------------------------------------------------------------------------------------
+
+# An address and port is served once in a service, whatever the notation. Among several claims, in this order: a server
+# that takes traffic precedes one that does not; an alive member precedes a held one; the member that served there first
+# (`EndpointHistory`); the one that has it now; the first name.
 #
-# If several members claim it, these rules decide, in this order: a server that takes traffic before one that does not;
-# an
-# alive member before a held one; the member that served there earliest (`endpoint_history.py`); the member that has it
-# now; the first name.
-#
-# Across services, a reused address decides: the server of a member that is gone must not lead to another application.
+# Across services, a reused address ends a hold: the server of a departed member must not lead to another application.
 
 NEVER_SERVED: Final = 2**31
-"""Rank of a server in a place in which it never served: after all servers that did."""
+"""Rank of a server at an endpoint where it never served: after all servers that did."""
 
 
 def one_per_endpoint(
@@ -148,19 +164,19 @@ def one_per_endpoint(
     wanted: Sequence[Candidate],
     served: Mapping[str, Server],
     history: EndpointUses,
-    others: Others = NO_OTHERS,
+    others: OtherServers = NO_OTHERS,
 ) -> tuple[list[Candidate], list[Exclusion]]:
-    """Return the candidates that serve, ordered by name, and those whose address and port another server has.
+    """Return the winners, ordered by name, and the losers.
 
-    A spare that loses its place is not reported: it would have been removed anyway. Raises `OthersConcerned` if one of
-    the others is at the same place.
+    A spare that loses is not reported: it would have been removed anyway. Raises `NeedsFullDecision` if one of the
+    `others` has the same endpoint.
     """
     if others.number and any(others.have_place_of(each.server) for each in wanted):
-        raise OthersConcerned
+        raise NeedsFullDecision
     if have_unique_endpoints([each.server for each in wanted]):
         return sorted(wanted, key=_name), []
     returning = {
-        _place(candidate.server)
+        _endpoint(candidate.server)
         for candidate in wanted
         if candidate.hold is None
         and candidate.server.weight > 0
@@ -174,7 +190,7 @@ def one_per_endpoint(
         earlier = _rank_in_history(service, server, history)
         # A server without traffic displaces none with traffic. The first server of a place keeps it while it drains,
         # so that its address does not serve again under another name, unless an earlier server of the place is back.
-        yields = server.weight == 0 and not (holds_it and earlier == 0 and _place(server) not in returning)
+        yields = server.weight == 0 and not (holds_it and earlier == 0 and _endpoint(server) not in returning)
         return candidate.is_spare, yields, candidate.hold is not None, earlier, not holds_it, server.name
 
     owners: dict[tuple[Address, int], str] = {}
@@ -182,7 +198,7 @@ def one_per_endpoint(
     losers: list[Exclusion] = []
     for candidate in sorted(wanted, key=rank):
         name = candidate.server.name
-        owner = owners.setdefault(_place(candidate.server), name)
+        owner = owners.setdefault(_endpoint(candidate.server), name)
         if owner == name:
             winners.append(candidate)
         elif not candidate.is_spare:
@@ -193,7 +209,7 @@ def one_per_endpoint(
 def without_replaced(
     service: ServiceSettings, wanted: Iterable[Candidate], table: Table, ports: Ports
 ) -> tuple[list[Candidate], list[Exclusion]]:
-    """Return the candidates without those whose address has passed to a member that does not serve there."""
+    """Leave out the candidates whose address now belongs to a member that does not serve there."""
     kept, losers = list[Candidate](), list[Exclusion]()
     for candidate in wanted:
         server = candidate.server
@@ -222,7 +238,6 @@ def _replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, 
 
 
 def have_unique_endpoints(servers: Collection[Server]) -> bool:
-    """Return whether no two servers have the same address and port."""
     return len(set(map(endpoint_of, servers))) == len(servers)
 
 
@@ -230,23 +245,22 @@ def _name(candidate: Candidate) -> str:
     return candidate.server.name
 
 
-def _place(server: Server) -> tuple[Address, int]:
-    """Return the address that requests to the server really reach, with its port."""
+def _endpoint(server: Server) -> tuple[Address, int]:
+    """Return the effective address and the port."""
     return effective_address(server.address), server.port
 
 
 def _rank_in_history(service: str, server: Server, history: EndpointUses) -> int:
-    """Return how many other members served in the server's place before it did."""
+    """Return how many other members served at the server's endpoint before it did."""
     names = [use.name for use in history.get((service, server.address, server.port), ())]
     return names.index(server.name) if server.name in names else NEVER_SERVED
 
 
-# The maximum of servers: a service has at most `max_servers`, so that no number of members overloads the balancer.
-#
-# If there are more candidates, those that served first stay, in this order: a configured server, unless its check fails
-# and never passed; a server that returns to a place where a server answered before; a configured server whose check
-# fails
-# and never passed; new servers, the longest-known member first.
+# --- max_servers -------------------------------------------------------------------------------------------------
+
+# The limit keeps any number of members from overloading the balancer. Priority: configured servers, unless their check
+# fails and never passed; servers that return to an endpoint that was healthy before; configured servers that never
+# passed; new servers, the longest-known member first.
 
 _NEW: Final = 3
 """Rank of a server that has never served."""
@@ -254,22 +268,17 @@ _NEW: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Maximum:
-    """The maximum of one service, with its present lines and its members.
-
-    `others` are its servers besides the candidates.
-    """
-
     service: str
     max_servers: int
     served: Mapping[str, Server]
     entries: Mapping[str, Entry]
     view: PolicyInput
-    others: Others = NO_OTHERS
+    others: OtherServers = NO_OTHERS
 
     def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Exclusion]]:
         """Return the candidates within the maximum, in their order, and those that are left out.
 
-        Raises `OthersConcerned` if one of the others may have to go instead.
+        Raises `NeedsFullDecision` if one of the others may have to go instead.
         """
         free = self.max_servers - self.others.number
         if len(candidates) <= free:
@@ -277,7 +286,7 @@ class Maximum:
         first = sorted(candidates, key=self._rank)
         inside = {each.server.name for each in first[:free]}
         if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in first[free:]):
-            raise OthersConcerned  # one of these may precede one of the others
+            raise NeedsFullDecision  # one of these may precede one of the others
         left_out = sorted(each.server.name for each in first[free:])
         kept = [each for each in candidates if each.server.name in inside]
         return kept, [Exclusion.service_full(self.service, name, self.max_servers) for name in left_out]
@@ -296,27 +305,26 @@ class Maximum:
         return any(self.view.has_answered(self.service, each.name) for each in history)
 
 
-# The minimum of servers: servers that all other rules would remove stay while too few others would serve.
+# --- min_servers -------------------------------------------------------------------------------------------------
+
+# A spare is a server that the other rules would remove.
 #
-# - While fewer than `min_servers` others answer, a server whose hold is over is not removed. Of several, those that
-#   answer stay first, then those whose members were alive last.
-# - The server of a member that left keeps its traffic while it answers and no server of a wanted member does. If the
-#   service has no wanted member it is removed: an operator may end a service.
-# - The last one of the servers that their tags drain keeps its traffic while it answers and no other server does,
-# because
-#   one query can drain many nodes. A server that its tag puts into maintenance loses its traffic.
+# - A server whose hold has expired stays while fewer than `min_servers` others are healthy. Healthy spares stay first,
+#   then those whose members were alive last.
+# - The server of a member that left keeps its traffic while it is healthy and no wanted server is. If the service has
+#   no wanted member it is removed: an operator may shut a service down.
+# - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
+#   other server is. A tag that sets maintenance always takes effect.
 #
 # Unknown health counts in favour of keeping: as failing for the other servers, as passing for the one in question.
 
 
 @dataclass(frozen=True, slots=True)
 class Minimum:
-    """The minimum of one service. `others` are its servers besides the candidates."""
-
     service: str
     min_servers: int
     view: PolicyInput
-    others: Others = NO_OTHERS
+    others: OtherServers = NO_OTHERS
 
     def without_unneeded_spares(self, candidates: Sequence[Candidate]) -> list[Candidate]:
         """Return the candidates without the spares that the service does not need; the last drained keeps traffic."""
@@ -326,22 +334,22 @@ class Minimum:
 
     def _with_last_drained(self, candidates: Sequence[Candidate]) -> Sequence[Candidate]:
         wanted = (each for each in candidates if not each.is_spare and self._takes_traffic(each))
-        if self.min_servers == 0 or self.others.answering or any(self._answers(each) for each in wanted):
+        if self.min_servers == 0 or self.others.answering or any(self._is_healthy(each) for each in wanted):
             return candidates
         drained = [each for each in candidates if each.as_last and self._is_automatic(each) and not self._is_down(each)]
-        last = min(drained, key=lambda each: (not self._answers(each), each.server.name), default=None)
+        last = min(drained, key=lambda each: (not self._is_healthy(each), each.server.name), default=None)
         return [each.as_last if each is last and each.as_last else each for each in candidates]
 
     def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
         spares = [each for each in spares if self._takes_traffic(each)]
         wanted = [each for each in candidates if not each.is_spare and self._takes_traffic(each)]
-        answering = self.others.answering + sum(1 for each in wanted if self._answers(each))
-        lacking = max(0, self.min_servers - answering)
-        overdue = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)[:lacking]
+        answering = self.others.answering + sum(1 for each in wanted if self._is_healthy(each))
+        missing = max(0, self.min_servers - answering)
+        overdue = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)[:missing]
         wanted += overdue
         needed = list(overdue)
         has_wanted = self.others.take_traffic or bool(wanted)
-        if self.min_servers > 0 and has_wanted and not (answering or any(self._answers(each) for each in overdue)):
+        if self.min_servers > 0 and has_wanted and not (answering or any(self._is_healthy(each) for each in overdue)):
             needed += [each for each in spares if each.why == LEFT and not self._is_down(each)]
         return {each.server.name for each in needed}
 
@@ -352,15 +360,17 @@ class Minimum:
         return candidate.server.weight > 0 and self._is_automatic(candidate)
 
     def _is_automatic(self, candidate: Candidate) -> bool:
-        """Return whether no operator has set a state for this server on HAProxy."""
+        """Return whether the server has no manual state."""
         return (self.service, candidate.server.name) not in self.view.by_hand
 
-    def _answers(self, candidate: Candidate) -> bool:
+    def _is_healthy(self, candidate: Candidate) -> bool:
         return self.view.answering.get((self.service, candidate.server.name)) is True
 
     def _is_down(self, candidate: Candidate) -> bool:
         return self.view.answering.get((self.service, candidate.server.name)) is False
 
+
+# --- server ids --------------------------------------------------------------------------------------------------
 
 LARGEST_ID = 2**31 - 1
 """HAProxy keeps a server's id in a signed 32-bit integer."""
@@ -370,12 +380,11 @@ def with_ids(
     servers: Iterable[Server],
     served: Mapping[str, Server],
     reserved: Container[int] = (),
-    others: Others = NO_OTHERS,
+    others: OtherServers = NO_OTHERS,
 ) -> tuple[Server, ...]:
-    """Return the servers; a new one has an id that depends only on its name and on collisions.
+    """Assign ids; a new server's id depends only on its name and on collisions.
 
-    `reserved` are the ids of the template's servers in the same backend: a server that has one of these gets another.
-    `others` are the members' servers that are not given.
+    `reserved` are the ids of the backend's static servers: a server that has one of these gets another.
     """
     servers = tuple(servers)
     kept = {server.name for server in servers if server.name in served and served[server.name].id not in reserved}
@@ -396,16 +405,18 @@ def with_ids(
 
 
 def free_id(name: str, is_free: Callable[[int], bool]) -> int:
-    """Return the id of a new server with this name."""
     number = int.from_bytes(blake2b(name.encode(), digest_size=4).digest(), "big") % LARGEST_ID + 1
     while not is_free(number):
         number = number % LARGEST_ID + 1
     return number
 
 
+# --- all rules ---------------------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Lineup:
-    """The servers that a service has of some members, ordered by name, and the reasons that an operator should know."""
+class ServiceDecision:
+    """The servers of one service, ordered by name, with its holds and exclusions."""
 
     servers: tuple[Server, ...]
     held: tuple[Held, ...]
@@ -414,7 +425,7 @@ class Lineup:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """What the rules of all services look at. While removals are frozen, the decision is `guarded`."""
+    """The input that all services share. `guarded` is true while the isolation guard is engaged."""
 
     table: Table
     view: PolicyInput
@@ -423,13 +434,15 @@ class Rules:
     ports: Ports
     guarded: bool
 
-    def lineup(self, service: ServiceSettings, names: Iterable[str], others: Others = NO_OTHERS) -> Lineup:
-        """Return the servers that the service has of the members with these names.
+    def apply(
+        self, service: ServiceSettings, names: Iterable[str], others: OtherServers = NO_OTHERS
+    ) -> ServiceDecision:
+        """Decide about the members with these names.
 
-        `others` are its servers of all other members, which stay as they are. Raises `OthersConcerned` if they cannot.
+        `others` are the service's remaining servers, which stay as they are. Raises `NeedsFullDecision` if they cannot.
         """
         name, view, served = service.name, self.view, self.view.served.get(service.name, {})
-        holding = Holding(name, view, self.limits, self.now, guarded=self.guarded)
+        holding = HoldRules(name, view, self.limits, self.now, guarded=self.guarded)
         entries = (self.table.entries[each] for each in names if each in self.table.entries)
         found = candidates(entries, service, served, holding, self.ports)
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
@@ -442,17 +455,17 @@ class Rules:
         of_template = view.template_servers.get(name, {}).values()
         reserved = frozenset(number for number in of_template if number is not None)
         numbered = with_ids((winner.server for winner in winners), served, reserved, others)
-        return Lineup(
-            servers=tuple(_as_set_by_hand(name, numbered, view.by_hand)),
+        return ServiceDecision(
+            servers=tuple(_with_manual_states(name, numbered, view.by_hand)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
 
 
-def _as_set_by_hand(
+def _with_manual_states(
     service: str, servers: Iterable[Server], by_hand: Mapping[ServerKey, AdminState]
 ) -> Iterator[Server]:
-    """Yield the servers with the states that an operator set on HAProxy; the state of the tags precedes these."""
+    """Apply the states that an operator set on HAProxy; a state from the tags takes precedence."""
     for server in servers:
         state = by_hand.get((service, server.name), AdminState.READY) if server.weight else server.state
         yield server if server.state is state else replace(server, state=state)

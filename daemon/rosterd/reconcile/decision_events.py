@@ -1,6 +1,6 @@
-"""The log events of decisions: servers that are kept, left out or damped, the guard, and states that were set manually.
+"""Logs the differences between two decisions: holds, exclusions, the guard, manual states and check intervals.
 
-The pure modules return facts; here they become log events, each once. Names are literals, listed in docs/log-events.md.
+Event names and fields are literals, because a test compares them with docs/log-events.md.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ _AboutServer: TypeAlias = Held | Exclusion
 
 
 def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
-    """Log the states that were set or cleared manually on HAProxy."""
     many, single = split_groups(sorted(after.keys() - before.keys()), lambda key: (key[0], after[key].value))
     for (service, state), keys in many.items():
         log.warning(
@@ -56,7 +55,7 @@ def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[Ser
 
 
 def log_staleness(agent: Reachability, now: float) -> None:
-    """Log that the member table has become stale, or is not stale any more."""
+    """Log that the member table has become stale, or fresh again."""
     if agent.error:
         members_age_s = round(now - agent.since, 3)
         log.warning(
@@ -70,10 +69,7 @@ def log_staleness(agent: Reachability, now: float) -> None:
 
 
 def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held], float | None]) -> None:
-    """Log which servers are kept, displaced, barred or damped now and were not before, and the reverse.
-
-    `kept_for_s` gives the seconds after which a kept server is removed, None if no time ends that.
-    """
+    """Log what has changed. `kept_for_s` gives the seconds until a held server is removed, None if unlimited."""
     old = old or NO_DECISION
     _log_guard(old, new)
     _log_kept(old.held, new.held, kept_for_s)
@@ -86,7 +82,7 @@ def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held
 
 
 def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
-    """At the start and when a service goes, warn of servers whose state for one service has no effect."""
+    """At the start and when a service is removed, warn of `state.NAME` tags that name no service."""
     services = new.lines.keys()
     if old is not None and old.lines.keys() <= services:
         return
@@ -251,7 +247,6 @@ def _by_server(held: Iterable[Held]) -> dict[ServerKey, Held]:
 
 
 def _new_in(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> Sequence[Exclusion]:
-    """Return the facts that were not there before."""
     known = set(before)
     return [each for each in after if each not in known]
 

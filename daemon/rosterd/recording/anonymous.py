@@ -1,4 +1,4 @@
-"""A recording with other names and addresses, by which the same is decided. Pure.
+"""Anonymizes a recording so that it still replays to the same decisions. Pure.
 
 - Names keep their order, since ties are decided by name. A name that does not parse is replaced by one that does not.
 - Addresses keep their first half, and stay in the same networks within it: the policy looks at networks.
@@ -31,11 +31,11 @@ def anonymized(frames: Sequence[Frame], key: bytes) -> list[Frame]:
     def address(text: str) -> str:
         return str(_moved(ip_address(text), key))
 
-    words = _Words(names, services, address, tags)
+    words = _Anonymizer(names, services, address, tags)
     return [words.frame(frame) for frame in frames]
 
 
-class _Words:
+class _Anonymizer:
     """Replaces names and addresses; each section of a frame has a rule for its keys, and one for its values."""
 
     def __init__(
@@ -64,7 +64,6 @@ class _Words:
         }
 
     def frame(self, frame: Frame) -> Frame:
-        """Return the frame in other words."""
         return {
             **frame,
             "set": {
@@ -132,7 +131,7 @@ class _Words:
 
 
 def _moved(address: Address, key: bytes) -> Address:
-    """Return another address: two that share their first bits share as many afterwards."""
+    """Map an address to another one, preserving the length of common prefixes."""
     if address.is_unspecified:
         return address
     size, number = address.max_prefixlen, int(address)

@@ -1,7 +1,8 @@
-"""A decision and its input as JSON. Pure.
+"""Encodes a decision and its input as JSON, and decodes it. Pure.
 
-A frame has only what differs from the frame before, so that a member that changes costs a line and not the whole table.
-The first frame of a file is whole. Times are the daemon's monotonic seconds; `time` is for people.
+A frame is a delta from the one before, so that a change of one member costs a line and not the whole table. The first
+frame of a file is a keyframe (`is_whole`). `at` is the daemon's monotonic time; `time` is wall-clock time, for people.
+The names of sections and keys are the file format.
 """
 
 from __future__ import annotations
@@ -34,8 +35,6 @@ _Values: TypeAlias = Mapping[str, Mapping[Any, object]]
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What a decision was made from."""
-
     table: Table
     services: tuple[ServiceSettings, ...]
     view: PolicyInput
@@ -44,7 +43,7 @@ class Inputs:
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class TimedDecision:
     """A decision at `now` (monotonic seconds), with the time of day; `settings` are those of the decision, as JSON."""
 
     outcome: Outcome
@@ -54,22 +53,20 @@ class Moment:
 
 
 class FrameEncoder:
-    """Makes frames; it remembers the values of the last one, by reference."""
+    """Makes delta frames; it keeps references to the values of the last one."""
 
     def __init__(self) -> None:
-        """Start with a whole frame."""
         self._last: Mapping[str, _Values] | None = None
 
-    def begin_anew(self) -> None:
-        """Make the next frame a whole one."""
+    def reset(self) -> None:
+        """Make the next frame a keyframe."""
         self._last = None
 
-    def frame(self, moment: Moment) -> Frame:
-        """Return the frame of a decision."""
+    def frame(self, moment: TimedDecision) -> Frame:
         last, values = self._last or {}, _values(moment)
         frame: Frame = {"at": moment.now, "time": moment.time, "is_whole": self._last is None, "set": {}, "gone": {}}
         for section, after in values.items():
-            new, gone = _differences(last.get(section, {}), after, _ENCODERS.get(section, _as_it_is))
+            new, gone = _differences(last.get(section, {}), after, _ENCODERS.get(section, _identity))
             if new:
                 frame["set"][section] = new
             if gone:
@@ -95,7 +92,7 @@ def _differences(before: _Values, after: _Values, encode: Callable[[Any], Json])
     return new, gone
 
 
-def _values(moment: Moment) -> Mapping[str, _Values]:
+def _values(moment: TimedDecision) -> Mapping[str, _Values]:
     """Return the values by section, service and key; nothing is converted yet."""
     outcome = moment.outcome
     view, decision = outcome.view, outcome.decision
@@ -129,7 +126,7 @@ _RECORDED_AS = {Category.BARRED: "{0.reason}", Category.DAMPED: "damped", Catego
 
 
 def reasons_of(decision: Decision) -> Mapping[ServerKey, str]:
-    """Return why servers are there or not, for those that need a reason."""
+    """Return the recorded reason of each held or excluded server."""
     reasons = {(held.service, held.name): f"kept: {held.why}" for held in decision.held}
     for category, words in _RECORDED_AS.items():
         reasons |= {(each.service, each.name): words.format(each) for each in decision.excluded[category]}
@@ -144,7 +141,7 @@ def _fact(value: Any) -> Json:  # noqa: ANN401  any JSON value, or a set of addr
     return sorted(map(_key, value)) if isinstance(value, frozenset) else value
 
 
-def _as_it_is(value: Any) -> Json:  # noqa: ANN401  any JSON value
+def _identity(value: Any) -> Json:  # noqa: ANN401  any JSON value
     return value
 
 
@@ -193,7 +190,7 @@ _ENCODERS: Mapping[str, Callable[[Any], Json]] = {
 }
 
 
-# --- and back ---------------------------------------------------------------------------------------------------
+# --- decoding ----------------------------------------------------------------------------------------------------
 
 
 def advanced(state: State, frame: Frame) -> State:
@@ -212,12 +209,11 @@ def advanced(state: State, frame: Frame) -> State:
 
 
 def whole(state: State, frame: Frame) -> Frame:
-    """Return a frame that needs none before it; `state` is the one after the frame."""
+    """Return the frame as a keyframe; `state` is the one after the frame."""
     return {"at": frame["at"], "time": frame["time"], "is_whole": True, "set": state, "gone": {}}
 
 
 def inputs_of(state: State, now: float) -> Inputs:
-    """Return what the decision of a state was made from."""
 
     def pairs(section: str) -> Iterable[tuple[ServerKey, Json]]:
         return ((_pair(key), value) for key, value in state.get(section, {}).items())

@@ -22,7 +22,7 @@ import structlog
 from rosterd import __version__
 from rosterd.errors import RecordingError
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.recording.frames import Frame, FrameEncoder, Json, Moment, State, advanced, json_of, whole
+from rosterd.recording.frames import Frame, FrameEncoder, Json, State, TimedDecision, advanced, json_of, whole
 from rosterd.settings import Settings
 from rosterd.system.files import MIB, parse_json, read_lines
 
@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 FORMAT = 1
 FORMAT_KEY = "rosterd_recording"
-"""Has the format: in the first line of a file, and in the whole frames of the disk ring, where absent means 1."""
+"""Key of the format version: in a file's first line, and in the ring's keyframes, where absent means 1."""
 
 MAX_FILE_BYTES = 512 * MIB
 MAX_LINE_BYTES = 64 * MIB
@@ -45,7 +45,7 @@ _FIELDS: dict[str, type | tuple[type, ...]] = {
 
 
 def frames_since(frames: Iterable[Frame], since: str) -> Iterator[Frame]:
-    """Yield the frames from the decision that was in force at `since` (ISO 8601, UTC) on; the first one is whole."""
+    """Yield a keyframe of the decision that applied at `since` (ISO 8601, UTC), and all later frames."""
     state: State = {}
     before: Frame | None = None
     for frame in frames:
@@ -62,17 +62,12 @@ def frames_since(frames: Iterable[Frame], since: str) -> Iterator[Frame]:
 
 
 def text_of(frames: Sequence[Frame]) -> str:
-    """Return the file's text."""
     lines = [{FORMAT_KEY: FORMAT, "version": __version__}, *frames]
     return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
 
 
 def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
-    """Yield the frames of a file's lines.
-
-    Raises:
-        RecordingError: it is no recording, or of another format, or one of its lines is damaged.
-    """
+    """Yield the frames of a file's lines. Raises `RecordingError` for another format or a damaged line."""
     values = (
         (number, _parsed(line, f"{label}: line {number}")) for number, line in enumerate(lines, 1) if line.strip()
     )
@@ -94,7 +89,6 @@ def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
 
 
 def is_frame(value: object) -> TypeGuard[Frame]:
-    """Return whether parsed JSON has the fields of a frame."""
     return isinstance(value, dict) and all(isinstance(value.get(key), kind) for key, kind in _FIELDS.items())
 
 
@@ -105,18 +99,12 @@ def _parsed(line: str, label: str) -> object:
         raise RecordingError(f"{label}: is damaged or truncated: {error}") from error
 
 
-# The newest frames on disk, in two files that take turns: when one is full, the other begins anew.
-#
-# Each file begins with a whole frame, so that the older one may vanish at any time. A crash or a full disk may cut a
-# line. The next frame is a whole one on a line of its own, so only the frame that was cut is lost.
-#
-# Each whole frame states its format, because an upgraded daemon appends to the same files. Files with another format
-# are neither read nor written.
+# --- the ring on disk --------------------------------------------------------------------------------------------
 
 NAMES = ("recording-0.jsonl", "recording-1.jsonl")
 
 MAX_BYTES = 8 * 1024 * 1024
-"""Length at which a file is full, unless its whole frames are longer than a quarter of this."""
+"""Size at which a file is full, unless a keyframe is larger than a quarter of this."""
 
 _OTHER_FORMAT = re.compile(rf'"{FORMAT_KEY}":(?! ?{FORMAT}[,}}])')
 _BEGINNINGS = ('{"at":', f'{{"{FORMAT_KEY}":')
@@ -124,7 +112,14 @@ _REMEDY = "move the file away, and the daemon starts a new one"
 
 
 class DiskRing:
-    """The two files in a folder. The recorder is the only writer."""
+    """The newest frames, in two files that alternate. The recorder is the only writer.
+
+    Each file begins with a keyframe, so that the older one may vanish at any time. After a crash or a full disk has
+    truncated a line, the next frame is a keyframe on a new line, so only the truncated frame is lost.
+
+    Each keyframe states its format, because an upgraded daemon appends to the same files. Files in another format are
+    neither read nor written.
+    """
 
     def __init__(self, folder: Path, max_bytes: int = MAX_BYTES) -> None:
         """Continue with the file that was written last."""
@@ -137,10 +132,9 @@ class DiskRing:
         self._refusal = ""
 
     def is_full(self) -> bool:
-        """Return whether the next frame has to be a whole one, which begins the other file.
+        """Return whether the next frame must be a keyframe in the other file.
 
-        Raises:
-            RecordingError: a file is not one that this version may continue.
+        Raises `RecordingError` if this version may not continue one of the files.
         """
         self._check_files()
         try:
@@ -150,7 +144,7 @@ class DiskRing:
         return length > max(self._max_bytes, 4 * self._longest_frame)
 
     def append(self, frame: Frame) -> None:
-        """Write a frame; a whole one begins the other file, if this one is full. Raises as `is_full`."""
+        """Write a frame; a keyframe switches files if this one is full. Raises like `is_full`."""
         if frame["is_whole"] and self.is_full():
             self._paths.reverse()
             self._paths[-1].unlink(missing_ok=True)
@@ -162,7 +156,7 @@ class DiskRing:
             file.write(line.encode())
 
     def _check_files(self) -> None:
-        """Read each file once. One that is refused stays so until it is gone."""
+        """Check each file once. A rejected file stays rejected until it is removed."""
         while self._unchecked:
             path = self._unchecked[-1]
             if path.is_file():
@@ -240,60 +234,58 @@ def _changed_at(path: Path) -> int:
     return path.stat().st_mtime_ns if path.exists() else 0
 
 
-# Takes the loop's decisions, and has them encoded and written beside it.
-#
-# The loop only appends a reference. A thread does the rest, since a disk may hang and ten thousand members take a
-# while.
-# The thread waits a moment before it writes, since the loop is about to apply the decision, and both share a processor.
-# It is a daemon thread: a write that hangs does not keep the process from ending. So it runs no code of pydantic:
-# Python
-# ends such a thread wherever it is, and within a library in Rust that is a crash. The decisions that wait are bounded;
-# if
-# there are too many, the oldest are left out.
+# --- the recorder ------------------------------------------------------------------------------------------------
 
 MAX_WAITING = 30
 """Maximum number of decisions that wait for the disk; each keeps a whole state in memory."""
 
 GATHER_S = 0.5
-"""How long decisions wait before they are written, together, unless half of the maximum waits."""
+"""How long decisions are batched before a write, unless the queue is half full."""
 
 ENDS_WITHIN_S = 0.5
-"""How long the end of the daemon waits for the last decisions to be written."""
+"""How long shutdown waits for the last write."""
 
 
 class FlightRecorder:
-    """Records each decision once, `gather_s` after it was made; `clock` is the time of day."""
+    """Writes each decision once, `gather_s` after it was made; `clock` is wall-clock time.
+
+    The loop only queues a reference; a thread encodes and writes, since a disk may hang and 10,000 members take a
+    while. The thread waits a moment first, so that it does not compete with the loop applying the decision. If the
+    queue is full, the oldest decisions are dropped.
+
+    It is a daemon thread, so that a hung write cannot block the exit. It must therefore run no pydantic code: Python
+    ends such a thread wherever it is, which inside a Rust library is a crash.
+    """
 
     def __init__(self, ring: DiskRing, clock: Callable[[], datetime], gather_s: float = GATHER_S) -> None:
-        """Start with a whole frame."""
         self.error = ""
         """Why the last write failed; empty if it did not."""
         self._ring = ring
         self._clock = clock
         self._gather_s = gather_s
         self._encoder = FrameEncoder()
-        self._waiting: deque[Moment] = deque(maxlen=MAX_WAITING)
-        self._news = threading.Event()
-        self._hurries = threading.Event()
+        self._waiting: deque[TimedDecision] = deque(maxlen=MAX_WAITING)
+        self._pending = threading.Event()
+        self._flush = threading.Event()
         self._is_stopped = False
         self._last: Outcome | None = None
         self._settings: tuple[Settings | None, Mapping[str, Json]] = None, {}
 
     def note(self, outcome: Outcome, now: float) -> None:
-        """Take the decision that is in force; `now` is when it was made, in monotonic seconds."""
+        """Queue the current decision; `now` is when it was made, in monotonic seconds."""
         if outcome is self._last:
             return
         self._last = outcome
         if outcome.blueprint.settings is not self._settings[0]:
             self._settings = outcome.blueprint.settings, json_of(outcome.blueprint.settings)
         time = self._clock().isoformat(timespec="milliseconds")
-        self._waiting.append(Moment(outcome, self._settings[1], now, time))
-        self._news.set()
+        self._waiting.append(TimedDecision(outcome, self._settings[1], now, time))
+        self._pending.set()
         if len(self._waiting) > MAX_WAITING // 2:
-            self._hurries.set()
+            self._flush.set()
 
     async def run(self) -> None:
-        """Have the thread write, and log a disk that refuses, once for each reason, until cancelled."""
+        """Run the writer thread until cancelled. Each distinct write error is logged once."""
         loop = asyncio.get_running_loop()
         thread = threading.Thread(target=self._write_until_stopped, args=(loop,), name="flight-recorder", daemon=True)
         thread.start()
@@ -301,20 +293,20 @@ class FlightRecorder:
             await loop.create_future()
         finally:
             self._is_stopped = True
-            self._hurries.set()
-            self._news.set()
+            self._flush.set()
+            self._pending.set()
             thread.join(ENDS_WITHIN_S)
 
     def write(self) -> None:
-        """Write what waits. After a disk that refused, recording begins anew with a whole frame."""
+        """Write the queue. After a failed write, the next frame is a keyframe."""
         while self._waiting:
             moment = self._waiting.popleft()
             try:
                 if self._ring.is_full():
-                    self._encoder.begin_anew()
+                    self._encoder.reset()
                 self._ring.append(self._encoder.frame(moment))
             except OSError as error:
-                self._encoder.begin_anew()
+                self._encoder.reset()
                 self.error = f"{self._ring.folder}: {error.strerror}"
             except RecordingError as error:
                 self.error = str(error)
@@ -324,10 +316,10 @@ class FlightRecorder:
     def _write_until_stopped(self, loop: asyncio.AbstractEventLoop) -> None:
         logged = ""
         while not self._is_stopped:
-            self._news.wait()
-            self._hurries.wait(self._gather_s)
-            self._news.clear()
-            self._hurries.clear()
+            self._pending.wait()
+            self._flush.wait(self._gather_s)
+            self._pending.clear()
+            self._flush.clear()
             self.write()
             if self.error and self.error != logged:
                 with contextlib.suppress(RuntimeError):  # the loop has ended

@@ -1,4 +1,4 @@
-"""Decides a recording again, and says what would be decided otherwise. Pure."""
+"""Replays a recording, and reports where the decisions differ. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MAX_REVIEWS = 1000
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One server that would be otherwise: how it was decided, and how it is decided now, in words."""
+    """One server whose recorded and replayed decisions differ, both as text."""
 
     time: str
     service: str
@@ -30,8 +30,6 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """The result: how many decisions were made again, and the differences in their order."""
-
     decisions: int
     differences: tuple[Difference, ...]
 
@@ -119,5 +117,4 @@ def _in_words(server: Server | None, reason: str) -> str:
 
 
 def _flat(lines: ServersByBackend) -> dict[ServerKey, Server]:
-    """Return the lines of all services by (service, server)."""
     return {(service, name): server for service, servers in lines.items() for name, server in servers.items()}

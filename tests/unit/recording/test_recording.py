@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from rosterd.errors import RecordingError, SettingsError
 from rosterd.recording.anonymous import anonymized
-from rosterd.recording.frames import Frame, FrameEncoder, Moment, json_of
+from rosterd.recording.frames import Frame, FrameEncoder, TimedDecision, json_of
 from rosterd.recording.recorder import (
     MAX_WAITING,
     NAMES,
@@ -64,7 +64,7 @@ async def frames(tmp_path: Path) -> Sequence[Frame]:
     encoder, found = FrameEncoder(), []
     for outcome, now in loop.decisions:
         time = (BEGIN + timedelta(seconds=now - 1000.0)).isoformat(timespec="milliseconds")
-        found.append(encoder.frame(Moment(outcome, json_of(outcome.blueprint.settings), now, time)))
+        found.append(encoder.frame(TimedDecision(outcome, json_of(outcome.blueprint.settings), now, time)))
     assert len(found) > 4
     return found
 

@@ -1,16 +1,9 @@
-"""HAProxy's errors and warnings about a configuration, explained and filtered."""
+"""Explains HAProxy's errors about a configuration, and filters its repeated warnings."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-
-# Explanations of a rejected configuration: HAProxy names a line by its number, an explanation quotes its text.
-#
-# Rules:
-#
-# - HAProxy's own message stays unchanged; the explanation follows below it.
-# - An explanation names a line of the template only if exactly one line of the template can have made the text.
 
 MAX_LINES = 5
 """Lines that an explanation quotes."""
@@ -67,19 +60,16 @@ def _patterns(sources: list[str]) -> Iterator[tuple[int, re.Pattern[str]]]:
         yield number, re.compile(".*".join(map(re.escape, literals)) + continues)
 
 
-# The selection of HAProxy's new warnings.
-#
-# HAProxy repeats its warnings about a text at each start. The daemon logs a warning when it is new, and again when it
-# comes back after an absence. A change of a line number does not make a warning new.
-
 _LINE_NUMBER = re.compile(r"(?<=:)\d+(?=\])|(?<=line )\d+")
 
 
 class KnownWarnings:
-    """The known warnings about the text that HAProxy runs, or will start from."""
+    """HAProxy repeats its warnings at each start. One counts as new the first time, and after an absence.
+
+    A changed line number does not make it new.
+    """
 
     def __init__(self) -> None:
-        """Start without known warnings."""
         self._known: frozenset[str] = frozenset()
 
     def of_check(self, warnings: Sequence[str]) -> tuple[str, ...]:

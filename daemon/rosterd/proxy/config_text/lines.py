@@ -67,7 +67,6 @@ class ConfigLine(NamedTuple):
 
     @property
     def begins_section(self) -> bool:
-        """True for the first line of a section."""
         return self.words[0] in SECTIONS
 
 

@@ -1,4 +1,19 @@
-"""HAProxy's server state file, by which health survives a reload and new servers wait for their first check."""
+"""HAProxy's server state file, by which health survives a reload and new servers wait for their first check.
+
+Without it, a new worker regards every server as up until a check has failed.
+
+- The file is written for one reload and emptied after it, so that a later start of HAProxy never reads stale health.
+- It has only servers that get no traffic, and only if a check or an agent can bring them back. A row's state is "down",
+  "stopping", or the agent's response: drain, maintenance or weight 0. A row has no address, and no weight, drain or
+  maintenance of another origin: the configuration has those. Servers without a row start as they do without the file.
+- A server whose check is ignored has a row too, which keeps the check off: a new worker would take all such servers out
+  with their first checks.
+- A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
+  fields, and so undo an edit of them.
+
+Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
+"load-server-state-from-file"; `src/server_state.c`.
+"""
 
 from __future__ import annotations
 
@@ -76,21 +91,16 @@ def _checks(before: frozenset[str], words: Sequence[str]) -> frozenset[str]:
     return now
 
 
-# Servers that are new with a reload wait for their first health check, like those that are added at run time.
+# --- new servers -------------------------------------------------------------------------------------------------
+
+# A server that a reload adds or moves starts in the state `stopping`, so that it gets requests only after a check has
+# passed, like one that is added at run time. Conditions:
 #
-# A new worker would regard them as up until a check has failed. So they begin in the state `stopping`, by rows in the
-# server state file (`state_file.py`), and the first check that passes lets the requests in. Rules:
-#
-# - A server that moves to another address or port is a new one too.
-# - Most of the servers that take a service's requests now must go on with that. Where the reload replaces them, or
-# takes
+# - Most of the servers that take the service's requests now must keep doing so. If the reload replaces them, or takes
 #   them out by `weight 0` or `disabled`, the new ones have to serve at once.
-# - The configuration must have `max-spread-checks`. Without it, HAProxy may wait a whole interval before the first
-# check.
-# - Only a server with a health check and a literal address has a row, and none whose line says how it starts
-# (`disabled`,
-#   `init-state`, `agent-check`, `track`), or that one failed check takes it down (`fall 1`): it would need `rise`
-#   checks.
+# - The configuration has `max-spread-checks`. Without it, HAProxy may wait a whole interval before the first check.
+# - The server has a health check and a literal address. Its line does not say how it starts (`disabled`, `init-state`,
+#   `agent-check`, `track`), nor `fall 1`, with which it would need `rise` checks.
 
 _SPREAD = re.compile(r"(?m)^[ \t]*max-spread-checks\b")
 
@@ -114,11 +124,11 @@ def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: s
 
 def _most_stay(running: Mapping[str, RunningServer], wanted: Mapping[str, CheckedServer]) -> bool:
     serving = [server for server in running.values() if server.serves]
-    staying = [server for server in serving if _goes_on(server, wanted.get(server.name))]
+    staying = [server for server in serving if _keeps_serving(server, wanted.get(server.name))]
     return len(staying) * 2 > len(serving)
 
 
-def _goes_on(server: RunningServer, wanted: CheckedServer | None) -> bool:
+def _keeps_serving(server: RunningServer, wanted: CheckedServer | None) -> bool:
     return wanted is not None and not wanted.is_out and not _moves(server, wanted)
 
 
@@ -145,23 +155,7 @@ def _row(backend: str, name: str, server: CheckedServer) -> str:
     return f"0 {backend} 0 {name} - {_STOPPING} 0 0 0 0 1 0 0 6 0 0 0 - {port} -\n"
 
 
-# HAProxy's server state file, by which the servers' health survives a reload.
-#
-# A new worker regards every server as up until the server's first check has failed, unless HAProxy reads the servers'
-# state from a file. Pure: the content of the file, and the lines of a configuration that make HAProxy read it. Rules:
-#
-# - The file is written for one reload and emptied after it, so that a later start of HAProxy never reads stale health.
-# - The file has only servers that get no traffic, and only if a check or an agent can bring them back (`new_servers.py`
-#   adds those that are new). The state in a row is "down", "stopping", or the answer of the server's agent: drain,
-#   maintenance or a weight of 0. A row has no address, and no weight, drain or maintenance of another origin: the
-#   configuration has those. Servers without a row start as they do without the file.
-# - A server that takes traffic whatever its check says has a row too, by which its check stays off: a new worker would
-#   take all such servers out with their first checks.
-# - A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
-#   fields, and so undo an edit of them.
-#
-# Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
-# "load-server-state-from-file"; `src/server_state.c`.
+# --- known servers -----------------------------------------------------------------------------------------------
 
 NO_HEALTH = "1\n"
 """The content without a row: only the format's version. HAProxy 2.6 warns if the file is missing."""
