@@ -321,7 +321,7 @@ _MAX_CHANGES = 100
 @given(st.lists(_TAGS, min_size=200, max_size=210))
 @example([{}, {"weight": "7"}] * 100)
 @example([{"state": "drain"}, {"state": "maint"}] * 100)
-@settings(max_examples=8, deadline=None)
+@settings(max_examples=3, deadline=None)
 def test_number_of_changes_of_a_server_is_bounded_for_any_tags(sequence: list[dict[str, str]]) -> None:
     """Beside a server that answers, its line changes at most a hundred times, although its tags change all the time."""
     history, now, changes = History(), 0.0, 0

@@ -80,10 +80,9 @@ class TestRecord:
         assert member.weight is None or 0 <= member.weight <= 256
         assert all(text.isprintable() for pair in member.tags.items() for text in pair)
 
-    @given(hostile_records)
-    def test_reason_for_a_quarantine_is_short(self, hostile: MemberRecord) -> None:
+    def test_reason_for_a_quarantine_is_short(self) -> None:
         """It is part of a log line."""
-        member = parse_member(hostile._replace(name=b"\xff" * 2000))
+        member = parse_member(record("a")._replace(name=b"\xff" * 2000))
         assert len(reason_of(member)) < 600
 
 

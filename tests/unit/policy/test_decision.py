@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from rosterd.members.table import EMPTY, Table, advance
 from rosterd.model import Member, MemberRecord, Server, Status
 from rosterd.policy import LARGEST_ID, Category, Decision, PolicyInput, decide
+from rosterd.recording.frames import reasons_of
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NODES, served_by, web
 from tests.support.members import STATUSES, clusters, record
@@ -214,21 +215,15 @@ def test_each_service_reports_its_own_exceptions() -> None:
     table, _ = advance(EMPTY, members, 0.0, served=())
     view = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-4": 9.0})
     decision = decide(table, services, view, LIMITS, 1.0)
-    assert [(each.service, each.name) for each in decision.excluded[Category.DAMPED]] == [
-        ("nodes", "web-4"),
-        ("again", "web-4"),
+    excluded = {"local": Category.BARRED, "web-4": Category.DAMPED, "web-1": Category.DISPLACED, "web-3": Category.FULL}
+    assert [(each.service, each.name, each.kind.category) for each in decision.exclusions] == [
+        (service, *each) for service in ("nodes", "again") for each in excluded.items()
     ]
-    assert [(each.service, each.name) for each in decision.excluded[Category.BARRED]] == [
-        ("nodes", "local"),
-        ("again", "local"),
-    ]
-    assert [(each.service, each.name) for each in decision.excluded[Category.DISPLACED]] == [
-        ("nodes", "web-1"),
-        ("again", "web-1"),
-    ]
-    assert {service: list(names) for service, names in decision.left_out.items()} == {
-        "nodes": ["web-3"],
-        "again": ["web-3"],
+    # Recordings of released versions have these words, and a replay compares them.
+    assert {name: words for (service, name), words in reasons_of(decision).items() if service == "nodes"} == {
+        "local": "address 127.0.0.1 is loopback, which policy.networks does not name",
+        "web-4": "damped",
+        "web-1": "rival has its port",
     }
 
 

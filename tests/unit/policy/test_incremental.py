@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from random import Random
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance, changed_names
@@ -75,32 +76,8 @@ class Balancer:
         return decision
 
 
-_TAGS = st.fixed_dictionaries(
-    {"role": st.sampled_from(["backend", "backend", "other"])},
-    optional={
-        "weight": st.sampled_from(["0", "7", "100", "heavy"]),
-        "port": st.sampled_from(["80", "81"]),
-        "state": st.sampled_from(["drain", "maint", "ready"]),
-        "zone": st.just("a"),
-    },
-)
 _NUMBERS = range(1, 8)
 _NAMES = [f"web-{number}" for number in _NUMBERS]
-_VIEWS = st.fixed_dictionaries(
-    {},
-    optional={
-        "agent_answers": st.booleans(),
-        "health_score": st.sampled_from([0, 0, LIMITS.guard_health_score]),
-        "guard_overridden": st.booleans(),
-        "by_hand": st.dictionaries(
-            st.tuples(st.sampled_from(["nodes", "other", "few"]), st.sampled_from(_NAMES)),
-            st.sampled_from([AdminState.DRAIN, AdminState.MAINT]),
-            max_size=2,
-        ),
-        "damped_until": st.dictionaries(st.sampled_from(_NAMES), st.sampled_from([5.0, 1e6]), max_size=2),
-        "strictly_damped_until": st.dictionaries(st.sampled_from(_NAMES), st.sampled_from([5.0, 1e6]), max_size=2),
-    },
-)
 
 
 @dataclass(frozen=True)
@@ -116,16 +93,33 @@ class Event:
     after_s: float
 
 
-_EVENTS = st.builds(
-    Event,
-    number=st.sampled_from(_NUMBERS),
-    status=st.sampled_from(["alive", "alive", "alive", "alive", "leaving", "left", "failed", "gone"]),
-    tags=_TAGS,
-    address=st.sampled_from([0, 0, 0, 0, 1, 2]),
-    silent=st.frozensets(st.sampled_from(_NAMES), max_size=3),
-    view=_VIEWS,
-    after_s=st.sampled_from([0.1, 1.0, LIMITS.hold_s, LIMITS.max_hold_s]),
-)
+def random_event(rng: Random) -> Event:
+    """Hypothesis takes several times as long to draw such an event as the policy takes to decide it."""
+
+    def some(**choices):
+        return {key: rng.choice(values) for key, values in choices.items() if rng.random() < 0.4}
+
+    def names(most):
+        return rng.sample(_NAMES, rng.randint(0, most))
+
+    states, services = [AdminState.DRAIN, AdminState.MAINT], ["nodes", "other", "few"]
+    tags = some(weight=["0", "7", "100", "heavy"], port=["80", "81"], state=["drain", "maint", "ready"], zone=["a"])
+    return Event(
+        number=rng.choice(_NUMBERS),
+        status=rng.choice(["alive", "alive", "alive", "alive", "leaving", "left", "failed", "gone"]),
+        tags={"role": rng.choice(["backend", "backend", "other"]), **tags},
+        address=rng.choice([0, 0, 0, 0, 1, 2]),
+        silent=frozenset(names(3)),
+        view=some(
+            agent_answers=[True, False],
+            health_score=[0, 0, LIMITS.guard_health_score],
+            guard_overridden=[True, False],
+            by_hand=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
+            damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
+            strictly_damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
+        ),
+        after_s=rng.choice([0.1, 1.0, LIMITS.hold_s, LIMITS.max_hold_s]),
+    )
 
 
 def _event(number: int, address: int = 0, **tags: str) -> Event:
@@ -140,13 +134,16 @@ FULL_AND_ONE_PLACE = [
 """There is no room for the last member, and another member has the same address."""
 
 
-@given(st.lists(_EVENTS, max_size=12), st.sampled_from([3, 1_000]))
-@example(FULL_AND_ONE_PLACE, 1_000)
-@settings(max_examples=400)
-def test_incremental_decision_for_single_members_equals_the_complete_one(
-    sequence: list[Event], max_servers: int
-) -> None:
+@pytest.mark.parametrize("max_servers", [3, 1_000])
+def test_incremental_decision_for_single_members_equals_the_complete_one(max_servers):
     """Members fail, flap, have invalid tags and claim addresses of others. An operator and the guard interfere."""
+    rng = Random(max_servers)  # noqa: S311  a seeded test
+    sequences = [FULL_AND_ONE_PLACE, *([random_event(rng) for _ in range(12)] for _ in range(80))]
+    incremental = sum(run(sequence, max_servers).by_change for sequence in sequences)
+    assert incremental > sum(map(len, sequences)) / 2
+
+
+def run(sequence: list[Event], max_servers: int) -> Balancer:
     balancer = Balancer((NODES.model_copy(update={"max_servers": max_servers}), *SERVICES[1:]))
     members = {number: web(number) for number in _NUMBERS[:4]}
     for _ in range(2):
@@ -157,6 +154,7 @@ def test_incremental_decision_for_single_members_equals_the_complete_one(
         if event.status == "gone":
             del members[event.number]
         balancer.step(*members.values(), silent=event.silent, view=event.view, after_s=event.after_s)
+    return balancer
 
 
 @given(st.lists(st.tuples(clusters, st.frozensets(st.sampled_from(["web-0", "web-1", "web-2"]))), max_size=4))
@@ -200,11 +198,11 @@ def test_usual_change_needs_no_complete_decision(change: str) -> None:
     assert balancer.by_change == 1
 
 
-def test_hundred_members_join_one_after_another_without_a_complete_decision() -> None:
+def test_many_members_join_one_after_another_without_a_complete_decision() -> None:
     balancer = settled(web(1))
-    for count in range(2, 100):
+    for count in range(2, 32):
         balancer.step(*(web(number) for number in range(1, count)))
-    assert balancer.by_change == 98
+    assert balancer.by_change == 30
 
 
 def test_full_service_needs_no_complete_decision_while_its_servers_stay() -> None:

@@ -225,7 +225,7 @@ async def test_many_decisions_and_the_last_ones_are_written_at_once(tmp_path: Pa
 async def test_write_error_is_logged_once(tmp_path: Path) -> None:
     """When writing is possible again, the recording continues with a complete frame."""
     folder = tmp_path / "state"
-    recorder = FlightRecorder(DiskRing(folder), lambda: BEGIN)
+    recorder = FlightRecorder(DiskRing(folder), lambda: BEGIN, gather_s=0.01)
     async with loop_beside_haproxy(tmp_path, SETTINGS) as loop:
         await run_incident(loop)
     running = asyncio.create_task(recorder.run())

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import FrameLine, LineChange
+from rosterd.proxy.config_text.add_server import addition
 from rosterd.proxy.config_text.parser import frame_changes, frame_digest, read_contents
 
 MEMBERS = {"nodes": frozenset({"a", "b"})}
@@ -144,6 +145,7 @@ class TestTemplateServers:
 
 
 WORDS = ("backend", "defaults", "listen", "server", "server-template", "default-server", "nodes", "a", "from", "#", '"')
+WORDS += (".if", ".endif", "\n", "balance", "cookie", "option", "httpchk", "http-check", "send")
 
 
 @given(st.lists(st.sampled_from(WORDS)), st.text())
@@ -153,3 +155,4 @@ def test_any_text_can_be_read(words: list[str], text: str) -> None:
         found = read_contents(source, MEMBERS)
         assert frame_changes(found, read_contents(source, MEMBERS)) == ()
         frame_digest(found)
+        addition(found, "nodes", "a", "2.6")

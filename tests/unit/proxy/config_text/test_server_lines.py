@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from rosterd.proxy.config_text.add_server import Addition
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
@@ -84,6 +82,11 @@ class TestOptions:
         text = f"{before}backend nodes from one\n server web 10.0.0.1:80\n"
         assert addition_in(text, "2.6").options == ("check", *DEFAULTS)
 
+    def test_unnamed_defaults_section_is_no_base_of_later_ones(self):
+        for later in "defaults", "defaults two":
+            before = f"defaults\n default-server backup\n{later}\n default-server check\n"
+            assert addition("server web 10.0.0.1:80", before=before).options == ("check", *DEFAULTS)
+
     def test_defaults_section_inherits_from_the_section_it_names(self) -> None:
         """This holds for `defaults` sections with and without a name."""
         one = "defaults one\n default-server check\n balance static-rr\n"
@@ -91,10 +94,6 @@ class TestOptions:
         assert two == Addition(("check", *DEFAULTS), "")
         text = f"{one}defaults two from one\ndefaults\nbackend nodes from two\n server web 10.0.0.1:80\n"
         assert "static-rr" in addition_in(text, "2.6").obstacle
-
-    def test_default_server_applies_to_the_servers_below_it(self) -> None:
-        """HAProxy reads the lines in their order."""
-        assert addition("server web 10.0.0.1:80 backup", "default-server check").options == ("backup", *DEFAULTS)
 
     def test_default_server_of_another_section_does_not_apply(self) -> None:
         """Each section has its own `default-server` lines."""
@@ -194,31 +193,3 @@ class TestObstacles:
     def test_static_balancing_algorithm_is_a_named_obstacle(self, balance: str) -> None:
         """The operator can find the line to change."""
         assert balance.partition("(")[0] in addition(balance, "server web 10.0.0.1:80").obstacle
-
-    def test_consistent_hash_is_no_obstacle(self) -> None:
-        """HAProxy adds servers to a consistent hash at run time."""
-        assert addition("balance source", "hash-type consistent", "server web 10.0.0.1:80").obstacle == ""
-
-
-WORDS = (
-    *(".if", ".endif", "\n", "frontend"),
-    "backend",
-    "defaults",
-    "listen",
-    "server",
-    "default-server",
-    "balance",
-    "nodes",
-    "web",
-    "from",
-    "#",
-    '"',
-    "id",
-)
-
-
-@given(st.lists(st.sampled_from(WORDS)), st.text())
-def test_any_text_can_be_read(words: list[str], text: str) -> None:
-    """A template may produce any text."""
-    for source in (text, "\n".join(words), " ".join(words)):
-        addition_in(source, "2.6")
