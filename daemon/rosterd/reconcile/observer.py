@@ -40,7 +40,7 @@ MAX_EFFECT_POLL_S = 0.25
 EFFECT_POLL_GROWTH = 1.5
 
 MIN_PAUSE_FACTOR = 2.0
-"""The pause between two polls is at least this many times the duration of the last one."""
+"""The pause between two polls is at least this many times the duration of the last one of its kind."""
 
 MAX_IDLE_SHARE = 0.02
 MAX_FULL_POLL_S = 5.0
@@ -109,7 +109,9 @@ class PollSchedule:
         self._full_due_at = now
         self._min_servers = min_servers
         self._effect_s = EFFECT_POLL_S
-        self._took_s = 0.0
+        self._full_took_s = 0.0
+        self._partial_took_s = 0.0
+        self._is_partial = False
         self._awaited: tuple[ServerKey, ...] = ()
 
     def servers(self, running: Running | None, now: float) -> PartialQuery | None:
@@ -121,13 +123,18 @@ class PollSchedule:
     ) -> PartialQuery | None:
         """Await `waits` from now on, and return the query that reads back `actions`; None for a full poll."""
         self._awaited = tuple((wait.service, wait.name) for wait in waits)
-        return self._partial_query(running, actions)
+        query = self._partial_query(running, actions)
+        self._is_partial = query is not None
+        return query
 
     def note(
         self, running: Running | None, some: PartialQuery | None, *, took_s: float, interval_s: float, now: float
     ) -> None:
         """Note a poll of all or `some` servers, and schedule the next routine one."""
-        self._took_s = took_s
+        if some is None:
+            self._full_took_s = took_s
+        else:
+            self._partial_took_s = took_s
         if running is None:
             self._full_due_at = now + min(interval_s, ABSENT_POLL_S)
         elif some is None:
@@ -137,7 +144,8 @@ class PollSchedule:
 
     def request(self, now: float) -> None:
         """Poll soon for an awaited effect; each call waits longer."""
-        self.due_at = min(self.due_at, now + max(self._effect_s, self._pause_s(MIN_PAUSE_FACTOR)))
+        took_s = self._partial_took_s if self._is_partial else self._full_took_s
+        self.due_at = min(self.due_at, now + max(self._effect_s, _pause_s(took_s, MIN_PAUSE_FACTOR)))
         self._effect_s = min(MAX_EFFECT_POLL_S, self._effect_s * EFFECT_POLL_GROWTH)
 
     def request_for_checks(self, now: float) -> None:
@@ -155,7 +163,7 @@ class PollSchedule:
 
     def request_within(self, seconds: float, now: float) -> None:
         """Poll all servers within this time, or later if a poll takes long."""
-        self._request_full(now + max(seconds, self._pause_s(MIN_PAUSE_FACTOR)))
+        self._request_full(now + max(seconds, _pause_s(self._full_took_s, MIN_PAUSE_FACTOR)))
 
     def request_in_quiet(self, seconds: float, running: Running | None, now: float) -> None:
         """Poll all servers within this time, as far as `MAX_IDLE_SHARE` allows.
@@ -163,7 +171,7 @@ class PollSchedule:
         Few servers are exempt: if their poll takes long, the machine is busy, and the poll matters all the more.
         """
         is_cheap = running is None or self._has_few_servers(running)
-        self._request_full(now + max(seconds, 0.0 if is_cheap else self._pause_s(1 / MAX_IDLE_SHARE)))
+        self._request_full(now + max(seconds, 0.0 if is_cheap else _pause_s(self._full_took_s, 1 / MAX_IDLE_SHARE)))
 
     def _partial_query(self, running: Running | None, actions: Sequence[Action] = ()) -> PartialQuery | None:
         if running is None or self._has_few_servers(running) or len(actions) > MAX_ASKED:
@@ -172,10 +180,6 @@ class PollSchedule:
 
     def _has_few_servers(self, running: Running) -> bool:
         return sum(map(len, running.backends.values())) < self._min_servers
-
-    def _pause_s(self, factor: float) -> float:
-        """Return a pause in proportion to the last poll, bounded because HAProxy may have stalled during it."""
-        return min(factor * self._took_s, MAX_FULL_POLL_S)
 
     def _request_full(self, at: float) -> None:
         self.due_at = self._full_due_at = min(self.due_at, at)
@@ -349,6 +353,11 @@ class Observer:
             query = status_question(islice(self._failing.values(), MAX_STAT_QUERIES))
             known = {**self.check_statuses, **statuses_in(await self._runtime.ask(query))}
             self.check_statuses = {key: status for key, status in known.items() if key in self._failing}
+
+
+def _pause_s(took_s: float, factor: float) -> float:
+    """Return a pause in proportion to a poll's duration, bounded because HAProxy may have stalled during it."""
+    return min(factor * took_s, MAX_FULL_POLL_S)
 
 
 def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:

@@ -119,6 +119,13 @@ def test_looks_for_an_effect_are_made_at_growing_intervals(took_s: float, reques
     assert waits[-1] <= max(MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR * took_s) + 1e-6
 
 
+def test_slow_full_poll_does_not_delay_the_poll_of_a_few_servers() -> None:
+    look = after_look(took_s=0.2)
+    some_after(look)
+    look.request_for_checks(NOW)
+    assert look.due_at == pytest.approx(NOW + 0.01)
+
+
 def test_interval_of_looks_for_an_effect_is_reset_by_each_change() -> None:
     look = after_look()
     for _ in range(30):

@@ -55,6 +55,11 @@ from rosterd.reconcile.health import DirtySet
 
 FIRST_CHECK = "its first check"
 REPLACEMENT = "another server to take its traffic"
+EARLIER_ADDITIONS = "the additions before it"
+
+MAX_SLICED_SHARE = 0.1
+"""New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
+replace the old servers, the first slice would otherwise get all the traffic."""
 
 _HAVE_CHECK = frozenset({"check", "agent-check"})
 """Options of a server that gets no request at first."""
@@ -94,11 +99,11 @@ class PlanningContext:
 
 
 def max_additions(servers: int) -> int:
-    """Return how many servers are added at run time to a backend of `servers`; more are faster by a reload.
+    """Return how many servers one step adds to a backend of `servers`, in about 0.2 s.
 
-    Measured: about 700 in an empty backend, 350 beside 1,000 servers, 75 beside 10,000.
+    Every command searches HAProxy's list of servers: 700 fit in an empty backend, 350 beside 1,000, 63 beside 10,000.
     """
-    return int(700 / (1 + servers / 1000))
+    return max(1, int(700 / (1 + servers / 1000)))
 
 
 def state_in_haproxy(server: Server) -> AdminState:
@@ -130,6 +135,7 @@ class RuntimeStep:
         forced: dict[str, set[str]] = {}
         for service, name in self._desired.forced:
             forced.setdefault(service, set()).add(name)
+        additions = []
         for backend in self._desired.backends:
             found = self._running.backends.get(backend.service, {})
             if not found and self._is_other_text:
@@ -138,7 +144,7 @@ class RuntimeStep:
             if not names:
                 continue
             wanted = backend.by_name
-            self._add_new(backend, found, [wanted[name] for name in sorted(names) if name not in found])
+            additions.append((backend, found, [wanted[name] for name in sorted(names) if name not in found]))
             returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
             is_awaited = backend.service in self._means.awaited or any(not each.up for each in returning)
             stay = _stay(backend, found, is_awaited=is_awaited)
@@ -149,6 +155,8 @@ class RuntimeStep:
                     self._update(backend.service, wanted[name], found[name])
                 else:
                     self._remove_step(backend.service, found[name])
+        for addition in additions:  # last, because they are slow, and a drain is more urgent
+            self._add_new(*addition)
 
     # --- servers to add or to update ----------------------------------------------------------------------------
 
@@ -158,12 +166,14 @@ class RuntimeStep:
             detail = f"{backend.service}: {names} with the other options that servers beside it get"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
-        if len(new) > max_additions(len(found)):
+        limit = max_additions(len(found))
+        if len(new) > max(limit, MAX_SLICED_SHARE * len(backend.servers)):
             detail = f"{backend.service}: {len(new)} servers to add, a reload is faster"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
-        for server in new:
+        for server in new[:limit]:
             self._add(backend.service, server)
+        self.waits += (Wait(backend.service, server.name, EARLIER_ADDITIONS) for server in new[limit:])
 
     def _add(self, service: str, server: Server) -> None:
         addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
@@ -360,7 +370,9 @@ def compare(
 def is_settled(plan: Plan) -> bool:
     """Return whether HAProxy runs what is desired, apart from servers that still drain."""
     if isinstance(plan, Runtime):
-        return not plan.actions and all(wait.what not in (FIRST_CHECK, REPLACEMENT) for wait in plan.waits)
+        return not plan.actions and all(
+            wait.what not in (FIRST_CHECK, REPLACEMENT, EARLIER_ADDITIONS) for wait in plan.waits
+        )
     return isinstance(plan, Nothing)
 
 

@@ -59,7 +59,7 @@ from rosterd.settings import Settings
 # reload
 #   with the very same text has left. It is said in `Planned.left`.
 
-CHECK_LATE_S = 0.05
+CHECK_LATE_S = 0.005
 """How much later than `health_check_spread_s` a first check may begin before it counts as put off."""
 
 

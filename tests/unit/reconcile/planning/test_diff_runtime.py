@@ -35,6 +35,7 @@ from rosterd.model import (
 )
 from rosterd.model.running import CheckFailure
 from rosterd.reconcile.planning.diff import (
+    EARLIER_ADDITIONS,
     FIRST_CHECK,
     REPLACEMENT,
     PlanningContext,
@@ -222,6 +223,19 @@ def test_reload_is_planned_where_it_is_faster_than_the_additions() -> None:
     assert len(actions(compare(desired(*many[:700]), running(), PlanningContext()))) == 700
 
 
+def test_many_joins_beside_far_more_servers_are_added_in_slices_after_the_drains() -> None:
+    """A reload would hold up every other change for seconds. The first slice must not get all the traffic, though."""
+    everyone = [replace(server(1), name=f"web-{number}", id=number) for number in range(1, 3_301)]
+    old, limit = everyone[:3_000], max_additions(3_000)
+    worker = running(*map(shown, old))
+    plan = compare(desired(*everyone[1:]), worker, PlanningContext())
+    drain, *additions = actions(plan)
+    assert drain == SetWeight("nodes", "web-1", 0)
+    assert [each.name for each in additions] == [each.name for each in everyone[3_000 : 3_000 + limit]]
+    assert sum(what == EARLIER_ADDITIONS for _, what in waits(plan)) == 300 - limit
+    assert isinstance(compare(desired(*everyone[3_000:]), worker, PlanningContext()), Reload)
+
+
 # --- changing ---------------------------------------------------------------------------------------------------
 
 
@@ -375,7 +389,7 @@ def test_server_that_is_about_to_drain_is_no_replacement() -> None:
     """Both old servers serve until the third one does."""
     found = running(shown(server(1)), shown(server(2)))
     plan = compare(desired(server(2, 0, DRAIN), server(3)), found, departed(1, 100.0))
-    assert waits(plan) == [("web-3", FIRST_CHECK), ("web-1", REPLACEMENT), ("web-2", REPLACEMENT)]
+    assert waits(plan) == [("web-1", REPLACEMENT), ("web-2", REPLACEMENT), ("web-3", FIRST_CHECK)]
 
 
 @pytest.mark.parametrize("state", [DRAIN, MAINT])
@@ -393,7 +407,7 @@ def test_leaving_server_does_not_wait_while_another_one_serves() -> None:
 def test_server_with_weight_1_serves_like_one_with_weight_100() -> None:
     """It waits for its replacement, and it is a replacement for others."""
     plan = compare(desired(server(2, 1)), running(shown(server(1, 1))), departed(1, 100.0))
-    assert waits(plan) == [("web-2", FIRST_CHECK), ("web-1", REPLACEMENT)]
+    assert waits(plan) == [("web-1", REPLACEMENT), ("web-2", FIRST_CHECK)]
     both = running(shown(server(1, 1)), shown(server(2, 1)))
     assert actions(compare(desired(server(2, 1)), both, departed(1, 100.0))) == [SetWeight("nodes", "web-1", 0)]
 
