@@ -86,7 +86,7 @@ class _Process:
 
 
 async def _run(settings_file: Path | None, settings: Settings, process: _Process, renderer: Renderer) -> None:
-    """Build the daemon, open what it has for others, and run its parts until a signal, or the end of one, stops it."""
+    """Build the daemon, and run its tasks until a signal or the end of one of them stops it."""
     watcher = Watcher()
     flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
     edits = await build_edits(settings_file, settings, renderer, watcher.follow)
@@ -127,7 +127,6 @@ async def _run(settings_file: Path | None, settings: Settings, process: _Process
 def _data_sources(
     serf: SerfSettings, reconciler: Reconciler, history: EventBuffer, metrics: Metrics, readers: Readers
 ) -> DataSources:
-    """Return what the admin interface answers from."""
     return DataSources(
         reconciler.report,
         lambda: (reconciler.version, history.count),
@@ -150,7 +149,7 @@ def _traffic_recorder(proxy: ProxySettings, sources: DataSources) -> TrafficReco
 
 
 def _keep_pauses_short(selector: LagSelector, metrics: Metrics, stack: contextlib.AsyncExitStack) -> None:
-    """Have garbage collected in short steps, and measure how long the loop is held nevertheless."""
+    """Keep garbage collections short, and measure the event loop's lag."""
     gc.enable()
     gc.freeze()  # imported objects stay for ever, and checking them would be most of the work of each collection
     stack.enter_context(short_collections(time.thread_time))

@@ -1,4 +1,4 @@
-"""The admin interface, built from the settings. The HTTP library behind it takes longer to load than any other."""
+"""Builds the admin interface from the settings."""
 
 from __future__ import annotations
 

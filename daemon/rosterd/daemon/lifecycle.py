@@ -66,13 +66,13 @@ Part: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 """Runs until it is cancelled."""
 
 RESTART_S = 1.0
-"""How long a part rests after a bug."""
+"""Delay before a part is restarted after a bug."""
 
 STOP_WITHIN_S = 4.0
-"""How long the reconciler's turn in progress may take after a stop signal."""
+"""How long the current pass may take after a stop signal."""
 
 PARTS_END_WITHIN_S = 1.0
-"""How long the daemon waits for cancelled parts; they end at once, and none of them prevents the daemon's end."""
+"""How long the daemon waits for cancelled parts before it exits anyway."""
 
 
 async def run_until_stopped(
@@ -103,7 +103,7 @@ async def kept_running(part: Part) -> None:
 
 
 async def notify_alive(notifier: Notifier, reconciler: Reconciler) -> None:
-    """Notify the service manager's watchdog, at its interval, that the reconciler runs; without one, do nothing."""
+    """Feed the service manager's watchdog, if it has one, while the reconciler makes progress."""
     if not notifier.alive_every_s:
         await asyncio.Event().wait()
     while True:

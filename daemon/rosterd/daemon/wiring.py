@@ -70,7 +70,6 @@ async def build_edits(
 def build_dependencies(
     settings: Settings, edits: Edits, renderer: Renderer, process_id: str, record: Callable[[Outcome, float], None]
 ) -> Dependencies:
-    """Build what the loop works with. Nothing is started, read or asked."""
     proxy, clock, pid = settings.proxy, time.monotonic, os.getpid()
     socket = HAProxySocket(proxy.master_socket, proxy.socket_timeout_s)
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
@@ -102,7 +101,6 @@ def build_old_workers(proxy: ProxySettings, rollout: Rollout, haproxy: HAProxySt
 
 
 def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Answer]:
-    """Return the function that answers each query, by the name of the query."""
 
     async def state(_: bytes) -> bytes:
         now = reconciler.report()  # here, since the loop changes what it reads
@@ -138,7 +136,7 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
 
 
 BALANCERS_WITHIN_S = 2.0
-"""How long other balancers may take to answer a query; on a network that is well they need some tenths of a second."""
+"""Timeout of a query to the other balancers, which usually respond in tenths of a second."""
 
 
 def subscription(serf: SerfSettings, reconciler: Reconciler) -> Subscription:

@@ -1,1 +1,1 @@
-"""Stage 4, HAProxy: its runtime socket, its master socket, its configuration file and its check (`haproxy -c`)."""
+"""HAProxy: its runtime and master sockets, its configuration file, and the checks before a reload."""

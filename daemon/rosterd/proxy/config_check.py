@@ -15,17 +15,14 @@ from typing import BinaryIO
 from rosterd.errors import ConfigRefused, ProxyBinaryError
 from rosterd.proxy.runtime_api.master import parse_messages
 
-# A temporary directory for `haproxy -c`, in which relative paths resolve as they do beside the real file.
-#
-# HAProxy may resolve the paths in its configuration from the configuration's own directory (`default-path config`). A
-# command that only checks must not write there, and may lack the right to.
-
 
 @contextlib.contextmanager
 def mirror_of(directory: Path) -> Iterator[Path]:
-    """Make a directory with links to all entries of `directory`; its parent has links to the neighbours of `directory`.
+    """Yield a temporary directory of links, in which relative paths resolve as they do in `directory`.
 
-    Entries of a directory that cannot be listed have no links.
+    `default-path config` resolves paths from the file's directory, where a mere check must not write. The
+    mirror's
+    parent links to the neighbours of `directory`. A directory that cannot be listed gets no links.
     """
     directory = directory.absolute()
     with tempfile.TemporaryDirectory(prefix="rosterd-check-") as place:
@@ -43,10 +40,6 @@ def _link_entries(source: Path, target: Path) -> None:
             with contextlib.suppress(FileExistsError):
                 (target / entry.name).symlink_to(entry)
 
-
-# Checks of a configuration by `haproxy -c`, which gives the best messages about mistakes in a text.
-#
-# It runs before every reload. A program that does not end in time is killed, with the processes that it started.
 
 _MAX_OUTPUT = 1024 * 1024
 
@@ -82,7 +75,6 @@ async def check(
 
 
 def _absolute(path: Path) -> str:
-    """Return the absolute path, for a program that starts in another directory."""
     return str(path.absolute())
 
 

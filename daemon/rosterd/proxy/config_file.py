@@ -167,7 +167,6 @@ class ConfigFile:
             self._replace(self._hosts, hosts)
 
     def write_server_state(self, content: str) -> None:
-        """Replace the server state file's content in one step."""
         self._write_for_reload(self.server_state, content)
 
     def reads_counters(self, text: str) -> bool:
@@ -175,7 +174,6 @@ class ConfigFile:
         return str(self._counters) in text
 
     def write_counters(self, content: str) -> None:
-        """Replace the content of the file with HAProxy's counters in one step."""
         self._write_for_reload(self._counters, content)
 
     def _write_for_reload(self, path: Path, content: str) -> None:

@@ -1,13 +1,8 @@
-"""The way of a text into HAProxy: candidate, check, install, reload, proof.
+"""Validates a configuration, installs it as the file, reloads HAProxy, and restores the file if that fails.
 
-Rules:
-
-- HAProxy serves through every failure, and after a failure the file has a text that HAProxy was proven to run.
-- A text that HAProxy rejects never becomes the file.
-- Threads write to the disk, which may be slow.
-- A stop in the middle (`CancelledError`) leaves a complete, checked file: the old one before the installation, the new
-  one after it, which the daemon has asked HAProxy to load by then. Only a proven text is marked as last known good, so
-  the next start of the daemon compares again and completes what is left.
+HAProxy serves through every failure, and a configuration that it rejects never becomes the file. Disk writes run in
+threads. A cancellation leaves a complete, validated file, the old one or the new one. Only a proven configuration is
+saved as the last good one, so the next start of the daemon compares again and completes what is left.
 """
 
 from __future__ import annotations
@@ -37,7 +32,7 @@ T = TypeVar("T")
 
 
 class ChecksConfig(Protocol):
-    """The judgement of HAProxy on a file before it is installed."""
+    """Validates a file before it is installed."""
 
     async def check(self, path: Path, *, shown_as: Path, directory: Path | None) -> tuple[str, ...]:
         """Return HAProxy's warnings about the file at `path`.
@@ -55,7 +50,6 @@ class Checker:
     deadline_s: float
 
     async def check(self, path: Path, *, shown_as: Path, directory: Path | None) -> tuple[str, ...]:
-        """Run `haproxy -c` on the file at `path`; see `ChecksConfig`."""
         return await check(self.binary, path, self.deadline_s, shown_as=shown_as, directory=directory)
 
 
@@ -78,15 +72,13 @@ class Applied:
 
 @dataclass(frozen=True, slots=True)
 class Followed:
-    """The result of a change of the file without a reload: the warnings, and the seconds of each step."""
-
     warnings: tuple[str, ...]
     check_s: float
     install_s: float
 
 
 class Installer:
-    """Writes a text to the file and has HAProxy load it. One call at a time: its owner awaits each call."""
+    """One call at a time: its owner awaits each."""
 
     def __init__(self, file: ConfigFile, checker: ChecksConfig, master: Master, clock: Callable[[], float]) -> None:
         self.file = file

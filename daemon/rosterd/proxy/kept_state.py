@@ -1,4 +1,12 @@
-"""Carries the servers' health and HAProxy's counters over a reload."""
+"""Carries the servers' health and HAProxy's counters over a reload.
+
+Each goes through a file that is written just before the reload and emptied right after it, so that a later start of
+HAProxy reads nothing stale. If that fails, the reload goes ahead: a configuration that never takes effect is worse than
+a server that has to fail its check again.
+
+Counters (`proxy.keep_counters`) use `stats-file`, in which a new worker finds them by `guid`. HAProxy 3.3 has
+`shm-stats-file` for this, but with it 3.4.7 loses the totals of backends.
+"""
 
 from __future__ import annotations
 
@@ -21,19 +29,12 @@ from rosterd.system.event_loop import apart
 
 log = structlog.get_logger(__name__)
 
-# The servers' health at a reload, by the server state file, and the last state of the old worker.
-#
-# Servers that were down stay down, and new ones wait for their first check. The file is written just before the reload
-# and emptied right after it, whether or not the reload succeeded. If the health cannot be read or written, the reload
-# takes place without it: a configuration that never takes effect is worse than a server that has to fail a check again.
-
 
 @dataclass(frozen=True, slots=True)
 class LastState:
-    """The servers of the old worker just before a reload, and the number of them that the reload keeps down.
+    """The old worker's servers just before a reload, and how many of them the reload keeps down.
 
-    `backends` is None if the old worker did not answer. It is newer than what the daemon has last seen of that worker:
-    the check of the new text lies between the two.
+    `backends` is None if it did not respond. It is newer than the last poll, which came before the validation.
     """
 
     backends: Mapping[str, Mapping[str, RunningServer]] | None
@@ -88,14 +89,6 @@ def _log_loss(error: ProxyError) -> None:
         effect="servers that are down may get requests until their first check after the reload has failed",
     )
 
-
-# HAProxy's counters, kept over one reload by its statistics file.
-#
-# With `proxy.keep_counters`, the configuration names the file (`stats-file`), and each proxy and server has a `guid` by
-# which a new worker finds its counters there. The file is written just before the reload and emptied right after it: a
-# later start of HAProxy begins at zero, as Prometheus expects. HAProxy 3.3 has `shm-stats-file` for the same, but with
-# it
-# 3.4.7 loses the totals of backends.
 
 DUMP_COUNTERS = "dump stats-file"
 _FIRST_WORD = "#fe"

@@ -1,4 +1,8 @@
-"""HAProxy's master process as the kernel shows it, and its standard error."""
+"""HAProxy's master process as the kernel shows it, and its standard error.
+
+The process is found by the socket that it listens on, since its own pid may belong to another namespace. What the
+kernel does not show (another machine, `hidepid`, missing privileges) is unknown, and the daemon never acts on that.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +20,6 @@ from typing import TypeVar
 import psutil
 
 from rosterd.proxy.runtime_api.master import parse_messages
-
-# HAProxy's master process as this machine's kernel shows it: its state, its view of the file system, its rights.
-#
-# Rules:
-#
-# - The process is found by the socket that it listens on, not by the pid that it has in its own process namespace.
-# - A value that the kernel does not show (another machine's process, `hidepid`, missing rights) is unknown, and the
-#   daemon never acts on an unknown value.
 
 _PROC = Path("/proc")
 _CREDENTIALS = struct.Struct("3i")
@@ -174,12 +170,7 @@ def _max_open_files(home: Path) -> int | None:
     return int(found[0][4]) if found and found[0][4].isdecimal() else None
 
 
-# HAProxy's standard error, if it is a readable file: the reason of a failure that HAProxy's answer does not give.
-#
-# The answer of HAProxy 2.6 to a reload is empty, and a HAProxy that ends gives no answer. Rules:
-#
-# - Only lines since the start of the reload are read, and at most the last `_MAX_BYTES` of them.
-# - A file that its supervisor has truncated or replaced is read from its start.
+# --- standard error --------------------------------------------------------------------------------------------------
 
 _MAX_BYTES = 65536
 _PATIENCE_S = 0.3
@@ -188,7 +179,11 @@ _POLL_S = 0.03
 
 @dataclass(frozen=True, slots=True)
 class StderrTail:
-    """The end of HAProxy's standard error; `path` is None if it is no readable file on this machine."""
+    """The end of HAProxy's standard error; `path` is None unless that is a readable file on this machine.
+
+    It has the reason of a failed reload when the response does not: that of HAProxy 2.6 is empty. A file that the
+    supervisor has truncated or replaced is read from its start.
+    """
 
     path: Path | None
     offset: int

@@ -67,8 +67,6 @@ _FIRST_PATIENCE_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class ReloadProof:
-    """The proof of a reload: the new worker, the number of old workers that still run, and HAProxy's warnings."""
-
     worker_pid: int
     old_workers: int
     warnings: tuple[str, ...]

@@ -1,4 +1,15 @@
-"""HAProxy's runtime API over TCP on loopback: a filtering relay to its unix socket."""
+"""HAProxy's runtime API over TCP on loopback: a relay to its unix socket that refuses HTTP.
+
+HAProxy could listen on TCP itself, but it skips lines that it does not know and obeys those after them. A web page, or
+a server that fetches URLs for its clients, could thus send commands in a request body. So the relay checks the first
+line before it connects: HTTP has a request line, and TLS and binary protocols start with a byte that no command starts
+with. After that it passes bytes on without parsing them.
+
+- An address in use is retried: an earlier HAProxy may hold it until its next reload.
+- HAProxy accepts ten connections (`stats maxconn`), and rosterd needs some of them. Beyond `max_connections` the relay
+  closes the oldest connection that has sent no line, or else the one that has been idle for longest.
+- The relay closes connections that send no first line or stop reading. HAProxy closes idle ones (`stats timeout`).
+"""
 
 from __future__ import annotations
 
@@ -16,12 +27,6 @@ from rosterd.telemetry.events import RateLimit
 
 log = structlog.get_logger(__name__)
 
-# The filter of the runtime relay: the first line of a connection must be a command of HAProxy.
-#
-# Pure. HAProxy's runtime API skips lines that it does not know and obeys the lines after them. A web page can therefore
-# send commands in the body of a request, and so can a server that fetches URLs for its clients. The first line shows
-# which protocol such a sender speaks: HTTP has a request line; TLS and the binary protocols start with a byte that no
-# command starts with.
 
 MAX_FIRST_LINE = 16384
 """Bytes; HAProxy does not accept a longer line either."""
@@ -42,21 +47,6 @@ def refusal(line: bytes) -> str:
         return "the first line does not start like a command of HAProxy"
     return ""
 
-
-# HAProxy's runtime API over TCP on loopback: a relay to the runtime unix socket that refuses HTTP.
-#
-# HAProxy can listen on TCP itself, but then obeys commands in the body of any request that a web page sends there. The
-# relay reads the first line of each connection before it connects to HAProxy, and closes the connection if the line is
-# no command (`relay_filter.py`). After that it passes bytes on in both directions without parsing them.
-#
-# Rules:
-#
-# - An address in use does not end the daemon: an earlier HAProxy may hold it until its next reload. The relay retries.
-# - The relay has at most `max_connections`. If a further one arrives, the relay closes the oldest connection that has
-#   sent no line; if each has sent one, the one that has been idle for longest. HAProxy itself accepts ten connections
-#   (`stats maxconn`), and rosterd needs some of them.
-# - The relay closes a connection without a first line after `first_line_within_s`, and a connection whose peer reads
-#   nothing after `stalled_after_s`. HAProxy itself closes an idle session (`stats timeout`).
 
 CHUNK = 65536
 MAX_TEXT_LOGGED = 80
@@ -88,7 +78,6 @@ class RuntimeRelay:
     _refusals: RateLimit = field(default_factory=RateLimit, init=False)
 
     async def run(self) -> None:
-        """Listen and relay until cancelled."""
         server = await self._listen()
         log.info("runtime_relay.opened", address=self.host, port=self.port)
         try:
@@ -174,12 +163,12 @@ class RuntimeRelay:
 
     async def _relay(self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Send the first line to HAProxy, then pass bytes on in both directions until HAProxy closes its half."""
-        answers, commands = await asyncio.open_unix_connection(self.path)
+        responses, commands = await asyncio.open_unix_connection(self.path)
         try:
             commands.write(line)
             sending = asyncio.create_task(self._pass_on(reader, commands, writer))
             try:
-                await self._pass_on(answers, writer, writer)
+                await self._pass_on(responses, writer, writer)
             finally:
                 sending.cancel()
                 await asyncio.gather(sending, return_exceptions=True)
@@ -187,11 +176,11 @@ class RuntimeRelay:
             commands.transport.abort()
 
     async def _pass_on(
-        self, source: asyncio.StreamReader, target: asyncio.StreamWriter, visitor: asyncio.StreamWriter
+        self, source: asyncio.StreamReader, target: asyncio.StreamWriter, client: asyncio.StreamWriter
     ) -> None:
         target.transport.set_write_buffer_limits(high=0)  # `drain` then waits until the kernel has taken all bytes
         while chunk := await source.read(CHUNK):
-            self._note_activity(visitor)
+            self._note_activity(client)
             target.write(chunk)
             async with asyncio.timeout(self.limits.stalled_after_s):
                 await target.drain()

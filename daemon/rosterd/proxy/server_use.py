@@ -1,4 +1,4 @@
-"""Reads from every worker of HAProxy, old ones included, what it does with some servers; closes their connections."""
+"""Reads how every worker, old ones included, uses some servers, and closes their connections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Checks that HAProxy could start with a configuration: addresses, directories and rights."""
+"""Finds what `haproxy -c` misses and a start fails on: addresses, directories and privileges.
+
+A reload with an address that cannot be bound makes the old worker refuse clients for about two seconds. Up to HAProxy
+3.0, some of the other failures end the master together with the serving worker.
+
+- Only addresses that HAProxy does not hold yet are test-bound. It holds one if it listens on it, or on that port of
+  every address. A port that needs privileges which the daemon lacks is looked up in the kernel's list of listeners.
+- Paths, privileges and limits are checked as they apply to HAProxy's process, with its root and working directory.
+- What cannot be checked from here (a host name, another network namespace) passes, and the reload shows the result.
+"""
 
 from __future__ import annotations
 
@@ -22,17 +31,6 @@ from rosterd.proxy.config_text.start_requirements import Line, Listener, Needs, 
 from rosterd.proxy.process import Capability, ProcessContext
 from rosterd.proxy.runtime_api.master import CHROOT_AUTO_SINCE, CHROOT_NEEDS_RIGHT_BEFORE, Version
 from rosterd.system.file_reader import FilesHang, read_within
-
-# Test binds of the addresses of new listeners, before HAProxy binds them.
-#
-# `haproxy -c` does not see that a port is taken or that an address belongs to another machine. A reload with such a
-# listener makes the old worker refuse clients for about two seconds. Rules:
-#
-# - Only addresses that HAProxy does not hold are tested. HAProxy holds an address and port if it listens on them, or on
-#   that port of every address.
-# - If a port needs rights that HAProxy has and the daemon lacks, the check looks the port up in the kernel's list of
-#   listeners instead.
-# - An address that cannot be tested here (a host name, a listener in another network) passes the check.
 
 _MAX_PORTS = 100
 """Ports of one range that are tested, each by itself."""
@@ -158,16 +156,7 @@ def _listeners(version: int, transport: Transport) -> Iterator[Endpoint]:
             yield ip_address(each.laddr.ip), each.laddr.port
 
 
-# Checks of the requirements of HAProxy's start, before HAProxy loads a text.
-#
-# `haproxy -c` does not find a missing directory or a missing right of HAProxy. Such a start fails, and up to HAProxy
-# 3.0
-# some of these failures end the master together with the serving worker. Rules:
-#
-# - Paths, rights and limits are checked as they apply to HAProxy's own process: its root and working directory
-# included.
-# - A requirement that cannot be checked from the daemon passes, and the reload shows the result.
-# - Each refusal names file and line, and the remedy.
+# --- paths, privileges and limits ------------------------------------------------------------------------------------
 
 _FIRST_UNPRIVILEGED = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 
@@ -186,7 +175,6 @@ def try_start(text: str, held: str | None, seen_by: ProcessContext | None, versi
 
 
 def needs_of(text: str) -> Needs:
-    """Return the requirements of a text on this machine."""
     return read_needs(text, socket.gethostname())
 
 

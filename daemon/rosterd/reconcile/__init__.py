@@ -1,1 +1,1 @@
-"""Stage 6, the loop: observe, decide, plan, act."""
+"""The control loop: observe, decide, plan, apply. Start with `reconciler`."""

@@ -1,4 +1,4 @@
-"""Checks configuration texts with HAProxy, without installing them; the result is the same as in the daemon."""
+"""Validates configurations with HAProxy as the daemon would, without installing them."""
 
 from __future__ import annotations
 
@@ -24,11 +24,9 @@ from rosterd.settings import ProxySettings
 def check_texts(
     proxy: ProxySettings, texts: Sequence[str], template: str, copies: Copies | None = None
 ) -> tuple[str, ...]:
-    """Return HAProxy's warnings about the texts, each warning once.
+    """Return HAProxy's warnings, each once.
 
-    Raises:
-        ConfigRefused: HAProxy rejects a text; the error has the wrong lines and their places in the template.
-        ProxyBinaryError: the `haproxy` program cannot be run.
+    Raises `ConfigRefused` with the offending lines and their places in the template, or `ProxyBinaryError`.
     """
     warnings: dict[str, None] = {}
     for text in texts:
@@ -37,32 +35,31 @@ def check_texts(
 
 
 async def check_text(proxy: ProxySettings, text: str, template: str, copies: Copies | None = None) -> tuple[str, ...]:
-    """Return HAProxy's warnings about one text. Raises the same errors as `check_texts`."""
     try:
         return await _check(proxy, text, copies or {})
     except ConfigRefused as refused:
         raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template)) from None
 
 
-async def check_server_lines(renderer: Renders, blueprint: ConfigRevision) -> None:
+async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> None:
     """Raise `TemplateError` if HAProxy refuses the template's server lines, which a service without members lacks.
 
     The usual check before a reload reports all other mistakes.
     """
-    settings = blueprint.settings
+    settings = revision.settings
 
     async def refusal(servers: tuple[Server, ...]) -> str:
-        text = (await renderer.desired(blueprint, in_each_service(settings.services, servers))).text
+        text = (await renderer.desired(revision, in_each_service(settings.services, servers))).text
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:
-            return explain(str(refused), str(settings.proxy.config_file), text, blueprint.template.source)
+            return explain(str(refused), str(settings.proxy.config_file), text, revision.template.source)
         except (ProxyBinaryError, OSError):
             pass
         return ""
 
     if (why := await refusal(SAMPLES)) and not await refusal(()):
-        raise TemplateError(f"{blueprint.template.label}: HAProxy refuses the text with sample servers: {why}")
+        raise TemplateError(f"{revision.template.label}: HAProxy refuses the text with sample servers: {why}")
 
 
 def _master(proxy: ProxySettings) -> Master:

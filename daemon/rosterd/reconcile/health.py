@@ -1,4 +1,12 @@
-"""Which servers and services are up, draining or not yet as desired, and since when. Pure."""
+"""Follows servers from pass to pass: which differ from the desired state, which are up, which come or go. Pure.
+
+HAProxy's checks decide what is up. An outage needs events of its own, since no member changes while clients get errors.
+
+- A server counts if it should get traffic: it is desired, has a weight, and is neither drained nor in maintenance.
+- A server without a check result keeps its last health, as all do after a reload. So does one in a panic mode trial.
+- A service is up if any server of its backend takes new requests, static servers included.
+- A service that was never up is down once no first check is pending and no healthy server waits for its weight.
+"""
 
 from __future__ import annotations
 
@@ -24,26 +32,23 @@ from rosterd.model import (
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
 
-# Servers that HAProxy does not run as desired, found among those that have changed since the last comparison.
-#
-# Of thousands of servers, a few are on their way in or out. Whatever comparison was the last one, the result is the
-# same:
-# it only says which servers need not be looked at again.
-
 NOTHING: Final[Mapping[str, RunningServer]] = {}
 NO_SERVERS: Final[frozenset[str]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class DirtySet:
-    """The `names` of the unsettled servers by service, and the two sides that were compared."""
+    """The servers that HAProxy may not run as desired, and the two sides that were compared.
+
+    The next comparison visits only these and the changed ones. Its result does not depend on which one came
+    before.
+    """
 
     names: Mapping[str, frozenset[str]] = field(default_factory=dict)
     wanted: Mapping[str, Mapping[str, Server]] = field(default_factory=dict)
     found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
     def after(self, desired: Desired, running: Running) -> DirtySet:
-        """Return the unsettled servers of these two sides."""
         wanted = {backend.service: backend.by_name for backend in desired.backends}
         found = {service: running.backends.get(service, NOTHING) for service in wanted}
         names = {}
@@ -57,7 +62,7 @@ class DirtySet:
 
     @property
     def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
-        """Each unsettled server that HAProxy runs, with its desired line, None if it is to be removed."""
+        """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
         for service, names in self.names.items():
             wanted, found = self.wanted[service], self.found[service]
             for name in sorted(names):
@@ -81,7 +86,7 @@ def awaits_check(server: RunningServer) -> bool:
 
 
 def _is_settled(server: Server, found: RunningServer) -> bool:
-    """Return whether nothing is to be done for a server in traffic, as for nearly all; False may still mean that."""
+    """True if a server in traffic certainly needs no action."""
     return (
         found.state is server.state is AdminState.READY
         and (found.weight, found.port, found.id) == (server.weight, server.port, server.id)
@@ -92,20 +97,7 @@ def _is_settled(server: Server, found: RunningServer) -> bool:
     )
 
 
-# Which servers and services are up, since when, and what has changed.
-#
-# Pure. HAProxy's checks decide, and an outage has events of its own: without them the log would be silent while clients
-# get errors, since no member has changed. Rules:
-#
-# - A server counts if it should get traffic: it is wanted, has a weight, and neither its member nor an operator has
-# taken
-#   it out.
-# - A server without a result of its check keeps its last health: after a reload each server begins without one. So does
-#   one whose check is ignored, while that is tried for a moment.
-# - A service is up if a server of its section takes new requests, one of the template's own included.
-# - A service that never was up is down once none of its servers can still become its first one: no check is open, and
-# no
-#   server that has passed its check waits for its weight.
+# --- health ----------------------------------------------------------------------------------------------------------
 
 NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
 
@@ -156,7 +148,6 @@ class CheckDetails:
     statuses: Mapping[ServerKey, str] = field(default_factory=dict)
 
     def why_down(self, service: str, server: RunningServer) -> str:
-        """Return why a server that is not up gets no traffic."""
         failure, request = server.check_failure, self.requests.get(service, "TCP check")
         if server.out_by_agent is not AdminState.READY:
             return f"its agent says {server.out_by_agent.value}"
@@ -173,10 +164,9 @@ NO_DETAILS: Final = CheckDetails()
 
 
 class HealthHistory:
-    """The health of all wanted servers and of their services. The controller is the owner."""
+    """The health of all desired servers and of their services."""
 
     def __init__(self) -> None:
-        """Start without any."""
         self.servers: Mapping[ServerKey, Health] = {}
         self.services: Mapping[str, Health] = {}
         self._seen: Mapping[str, Mapping[str, RunningServer]] = {}
@@ -192,11 +182,7 @@ class HealthHistory:
         tried: Mapping[str, frozenset[str]] = NOTHING_TRIED,
         details: CheckDetails = NO_DETAILS,
     ) -> tuple[ServiceHealthChange, ...]:
-        """Take what HAProxy runs, and return what has changed.
-
-        `backends` has the wanted servers, `tried` those of each service whose checks are tried for a moment. Only
-        servers that HAProxy or the decision has changed since are looked at.
-        """
+        """Return what has changed since the last call; `tried` are the servers in a panic mode trial."""
         seen = running.backends
         if not self._open and seen is self._seen and all(self._is_known(backend) for backend in backends):
             return ()
@@ -241,7 +227,6 @@ class HealthHistory:
         is_now: Health | None,
         now: float,
     ) -> Iterator[ServiceHealthChange]:
-        """Yield the change of a service, if it or one of its servers has come up or gone down."""
         turned = is_now if is_now is not None and _has_turned(was, is_now) else None
         if servers or turned:
             name, lasted_s = backend.service, now - was.since if turned and was else None
@@ -257,7 +242,6 @@ class HealthHistory:
         now: float,
         details: CheckDetails,
     ) -> Iterator[ServerHealthChange]:
-        """Update the health of these servers, and yield what has changed."""
         known, gone = dict[ServerKey, Health](), []
         for name in names:
             key, last = (service, name), self.servers.get((service, name))
@@ -322,36 +306,33 @@ def _may_still_serve(wanted: Server, running: RunningServer | None) -> bool:
 
 
 MAX_ADDITIONS_ANEW = 5
-"""How often a server is removed and added again on a worker because its first check was put off. HAProxy forgets some
-first checks among many; one that is late more often is late by the template or the machine."""
+"""How often a server is added again to one worker because HAProxy skipped its first check. If the check is
+late more often than that, the template or the machine is the cause.
+"""
 
 
 class Transitions:
     """Since when each server is being added or removed. The planner is the owner."""
 
     def __init__(self) -> None:
-        """Start without any."""
         self.departed: Mapping[ServerKey, float] = {}
         """The time since which a server that is not desired gets no new requests."""
         self.unchecked: Mapping[ServerKey, float] = {}
         """The time since which the first check of a server has been due without beginning."""
-        self.unsettled = DirtySet()
-        """The last comparison of what is desired with what HAProxy runs."""
+        self.dirty = DirtySet()
         self._added_anew: Counter[ServerKey] = Counter()
         self._pid = 0
 
     def note(self, desired: Desired, running: Running, now: float) -> None:
-        """Note since when each server is being added or removed; `running` is without the template's own servers.
+        """Update the times; `running` is without static servers.
 
-        A server is being removed from the time at which it is not desired and gets no new requests: while HAProxy still
-        sends it some, its drain time has not begun. A server is being added while its first check has not begun, unless
-        it was added again for that too often. A server that is neither is forgotten.
+        The drain time of an undesired server starts only when it gets no new requests.
         """
         if running.pid != self._pid:
             self._pid, self._added_anew = running.pid, Counter()
-        self.unsettled = self.unsettled.after(desired, running)
+        self.dirty = self.dirty.after(desired, running)
         departed, unchecked = {}, {}
-        for key, wanted, server in self.unsettled.running:
+        for key, wanted, server in self.dirty.running:
             if wanted is None:
                 serves = server.weight > 0 and server.state is AdminState.READY
                 departed[key] = now if serves else self.departed.get(key, now)
@@ -359,16 +340,16 @@ class Transitions:
                 unchecked[key] = self.unchecked.get(key, now)
         self.departed, self.unchecked = departed, unchecked
         if self._added_anew:
-            lines = self.unsettled.wanted
+            lines = self.dirty.wanted
             kept = {key: times for key, times in self._added_anew.items() if key[1] in lines.get(key[0], {})}
             self._added_anew = Counter(kept)
 
     def note_plan(self, plan: Plan | None) -> None:
-        """Note the servers that are removed and added again for a check that was put off: that is tried some times."""
+        """Count the servers that are removed in order to be added again."""
         actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
         removed = {(action.service, action.name) for action in actions if isinstance(action, RemoveServer)}
         self._added_anew.update(removed & self.unchecked.keys())
 
     def forget(self) -> None:
-        """Forget servers being added or removed: with reloads alone there are none."""
+        """In reload mode no server is on its way in or out."""
         self.departed = self.unchecked = {}

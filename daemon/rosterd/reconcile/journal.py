@@ -1,4 +1,8 @@
-"""The reconciler's log events and metrics: members, health, plans and applied changes."""
+"""The loop's log events and metrics.
+
+A trace spans from a wake-up until HAProxy has converged, and every event in between carries its id. Many changes of one
+kind become one event, or a mass failure would push everything else out of the event buffer.
+"""
 
 from __future__ import annotations
 
@@ -74,11 +78,6 @@ def _effect(action: Action) -> str:
     return effect
 
 
-# The events of members, from the changes between two member tables.
-#
-# Many changes of one kind at the same time are one event: half of a thousand members that fail would otherwise push
-# everything else out of the event buffer.
-
 _EVENTS = {
     Transition.JOINED: "member.joined",
     Transition.RETURNED: "member.returned",
@@ -95,7 +94,6 @@ _LOUD = frozenset({Transition.FAILED, Transition.UNSEEN, Transition.QUARANTINED}
 
 
 def log_member_changes(changes: Iterable[Change]) -> None:
-    """Log the changes of members between two tables."""
     groups: dict[Transition, list[Change]] = {}
     for change in changes:
         groups.setdefault(change.transition, []).append(change)
@@ -199,7 +197,7 @@ def _rounded(seconds: float | None) -> float | None:
 
 
 def log_not_applied(before: Planned, after: Planned) -> None:
-    """Log the differences that are not removed, once each, and their end."""
+    """Log the differences that no plan removes, once each, and their end."""
     is_the_same = after.left == before.left and (after.lines == before.lines or not after.left)
     if after.plan is None or is_the_same:
         return
@@ -228,17 +226,14 @@ def log_drift(plan: Plan) -> None:
 
 
 def shown_reasons(plan: Reload | None) -> list[str]:
-    """Return the reasons of a reload, as many as a log line has room for; none for what is no reload."""
     return [reason.detail for reason in plan.reasons[:MAX_LISTED]] if plan else []
 
 
 def added_lines(lines: Sequence[LineChange]) -> list[str]:
-    """Return the added lines, each with its section, as many as a log line has room for."""
     return [_with_section(line) for line in lines if line.is_added][:MAX_LISTED]
 
 
 def removed_lines(lines: Sequence[LineChange]) -> list[str]:
-    """Return the removed lines, each with its section, as many as a log line has room for."""
     return [_with_section(line) for line in lines if not line.is_added][:MAX_LISTED]
 
 
@@ -249,17 +244,8 @@ def _with_section(line: LineChange) -> str:
     return f"{section}: {line.line}"
 
 
-# The log events and metrics of one loop, under the present trace, with one detailed event for each applied change.
-#
-# A trace covers everything from a wake-up until HAProxy has converged; each event has its id. What only one part around
-# HAProxy and the agent observes (a broken socket, a file that cannot be written), that part logs itself.
-
-
 class Journal:
-    """Logs and counts the facts of one loop, under the present trace."""
-
     def __init__(self, traces: Iterator[Trace], metrics: Metrics, clock: Callable[[], float]) -> None:
-        """Start with the first trace; `traces` yields new ones without end, `clock` is monotonic seconds."""
         self.metrics = metrics
         self._traces = traces
         self._trace = next(traces)
@@ -268,67 +254,61 @@ class Journal:
     # --- the trace ------------------------------------------------------------------------------------------------
 
     def wake(self, word: Word) -> None:
-        """Note a reason for the next turn."""
+        """Add a trigger to the current trace."""
         self._trace.add_word(word, self._clock())
         self.metrics.woken(word)
 
     def begin_pass(self) -> None:
-        """Begin a turn: its events belong to the present trace, if that has begun."""
+        """Tag the events of this pass with the current trace, if that has begun."""
         structlog.contextvars.clear_contextvars()
         if self._trace.has_begun:
             structlog.contextvars.bind_contextvars(trace=self._trace.id)
 
     def begin(self, word: Word) -> None:
-        """Begin a trace for what the turn found by itself, unless one has begun."""
+        """Begin a trace for something that the pass found by itself, unless one has begun."""
         self._trace.add_word(word, self._clock())
         structlog.contextvars.bind_contextvars(trace=self._trace.id)
 
     def end_trace(self) -> None:
-        """End the trace: HAProxy has converged."""
         if self._trace.has_begun:
             self._trace = next(self._traces)
 
     def detach_trace(self) -> Trace:
-        """Take the present trace out, for a reload; later wake-ups belong to the next one."""
+        """Set the current trace aside for a reload; wake-ups during it belong to the next one."""
         trace, self._trace = self._trace, next(self._traces)
         return trace
 
     def resume_trace(self, trace: Trace) -> None:
-        """Continue a trace whose reload has failed or waits, together with the wake-ups since."""
+        """Continue a trace whose reload has failed or was postponed, with the wake-ups since."""
         trace.absorb(self._trace)
         self._trace = trace
 
     # --- what happens ---------------------------------------------------------------------------------------------
 
     def members_changed(self, changes: tuple[Change, ...]) -> None:
-        """Log and count the changes of members between two tables."""
         if changes:
-            self.begin("poll")  # the wake-up may have come in the middle of the turn, which had no trace until then
+            self.begin("poll")  # the wake-up may have come in the middle of the pass, which had no trace until then
         self._trace.add_changes(changes)
         self.metrics.changed(changes)
         log_member_changes(changes)
 
     def overrides_changed(self, before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
-        """Log the states that were set or cleared manually on HAProxy."""
         if before.keys() != after.keys():
             self.begin("poll")
         log_manual_states(before, after)
 
     def health_changed(self, changes: Sequence[ServiceHealthChange]) -> None:
-        """Log the servers and services that have come up or gone down."""
         if changes:
             self.begin("poll")
         log_health(changes)
 
     def planned(self, plan: Plan | None) -> None:
-        """Note the plan, and when it was made."""
         if acts(plan):
             self.begin("poll")
         self._trace.note_plan(self._clock())
         self.metrics.planned(plan)
 
     def servers_changed(self, done: Sequence[Action], waits: Sequence[Wait], pid: int) -> None:
-        """Log the runtime commands, their reasons, and what the next step waits for."""
         now = self._clock()
         seconds = self._trace.seconds_to_applied(now)
         self.metrics.acted(done, seconds)
@@ -353,7 +333,6 @@ class Journal:
         )
 
     def reloaded(self, trace: Trace, plan: Reload, applied: Applied) -> None:
-        """Log a reload: what woke the loop, the differences, and the time that each step took."""
         now = self._clock()
         seconds = trace.seconds_to_applied(now)
         self.metrics.reloaded(plan.reasons, seconds)

@@ -282,8 +282,8 @@ class Reconciler:
             by_reload=self.updater.prefers_reload,
             silence=self.observer.silence.reason,
             certificate=self.certificates.reason_to_reload(running.pid) if running else "",
-            looked_at=self.observer.polled_at,
-            answer_s=self.observer.latency_s,
+            polled_at=self.observer.polled_at,
+            latency_s=self.observer.latency_s,
         )
         if not worker.by_reload:  # a reload can only set the configured weights
             outcome, proven = await self._weigh(outcome, proven, now)

@@ -1,8 +1,4 @@
-"""The state of the daemon at one moment, as one frozen value.
-
-Pure. `reporter` makes a `Report` from the loop's parts; the admin interface and the commands show it, and see nothing
-else of the loop.
-"""
+"""A frozen snapshot of the loop. It is all that the admin interface and the commands see of it. Pure."""
 
 from __future__ import annotations
 
@@ -37,17 +33,16 @@ class LastReload:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Everything worth knowing at `now`.
+    """The state of the loop at `now`. Times are monotonic seconds, and None means not known yet.
 
-    `agent_since` and `proxy_since` say since when the other side has (or has not) been answering; `agent_error` and
-    `proxy_error` are empty while it does. `penalties` are what is left of members' departures.
-    `view` is what the newest decision was made from besides the table, None before the first.
-    `health` says whether each wanted server is up, and since when; a reload changes neither. `desired`, `on_disk` and
-    `runs` are the three generations, None while they are not known; `running` is what HAProxy runs with its health,
-    None while it does not answer. `limits` are the times and numbers of the policy. `encrypted` says whether gossip is,
-    None while that is not known. `http_bind` are the addresses that accept the clients of HTTP services. `certificates`
-    are those of HTTPS clients, and `time_of_day` is `now` in seconds since 1970, by which they expire.
-    `blueprint_error` says why the newest edit is not in force.
+    `agent_error` and `proxy_error` are empty while that side responds; `agent_since` and `proxy_since` say since
+    when
+    it has or has not. `desired`, `on_disk` and `runs` are the three generations that agree once all has
+    converged.
+    `view` is the policy's input besides the table. `health` outlives reloads. `blueprint_error` says why the
+    newest
+    edit is not applied, `action_error` why the active revision is not. `time_of_day` is Unix time, for
+    certificates.
     """
 
     version: str
@@ -89,7 +84,6 @@ class Report:
     certificates: tuple[CertificateFile, ...]
     time_of_day: float
     check_interval_factors: Mapping[str, int]
-    """The factors of the check intervals, of the services whose intervals are longer than in the settings."""
     reloads: int
     reloads_failed: int
     last_reload: LastReload | None
@@ -99,17 +93,15 @@ class Report:
         return round(self.now - since, 3)
 
     def why_down(self, service: str, server: RunningServer) -> str:
-        """Return why a server that is not up gets no traffic."""
         return self.check_details.why_down(service, server)
 
     @property
     def decided(self) -> Decision:
-        """The decision; an empty one before the first."""
         return self.decision or NO_DECISION
 
     @property
     def members_age_s(self) -> float:
-        """How old the knowledge of the members is; 0 while the agent answers."""
+        """The age of the member list; 0 while the agent responds."""
         return self.now - self.agent_since if self.agent_error else 0.0
 
     @property
@@ -119,15 +111,15 @@ class Report:
 
     @property
     def is_stale(self) -> bool:
-        """Whether the agent has been silent for longer than it may."""
+        """Whether the agent has been silent for longer than `stale_after_s`."""
         return bool(self.agent_error) and self.members_age_s >= self.limits.stale_after_s
 
     @property
     def not_ready(self) -> tuple[str, ...]:
-        """Why the balancer is not ready; empty when it is.
+        """Why the balancer is not ready; empty if it is.
 
-        An agent that is silent for a moment is no reason: all serve on, and to take balancers out of service for that
-        would make two outages of one.
+        A briefly silent agent is no reason: traffic still flows, and withdrawing balancers would cause a second
+        outage.
         """
         agent_counts = self.is_stale or not self.complete
         reasons = (
@@ -139,7 +131,6 @@ class Report:
 
     @property
     def ready(self) -> bool:
-        """Whether a first complete state is in force, HAProxy answers, and the agent has not been silent for long."""
         return not self.not_ready
 
     @property

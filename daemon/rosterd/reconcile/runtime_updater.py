@@ -1,11 +1,8 @@
-"""Changes of servers over HAProxy's runtime API.
+"""Sends actions to HAProxy's runtime API, and remembers what the worker has refused.
 
-The refusals of the running worker are kept, since the same worker will refuse again. Rules:
-
-- A refusal is logged with HAProxy's own text, and makes the difference a reason to reload; a new worker is asked anew.
-- A socket that closes, hangs or answers garbage leaves it open what was done: the caller looks again. After two such
-  failures in a row HAProxy is reloaded instead: the commands themselves may be the cause.
-- A batch is bounded, so that one that is cut short leaves little to look for.
+The same worker would refuse again, so a refusal becomes a reason to reload. A socket that closes, hangs or returns
+garbage leaves open what was done. If that happens twice in a row the commands may be the cause, and HAProxy is reloaded
+instead.
 """
 
 from __future__ import annotations
@@ -26,14 +23,11 @@ log = structlog.get_logger(__name__)
 MAX_BATCH = 500
 MAX_FAILURES = 2
 MAX_REFUSALS = 10_000
-"""Refusals; a worker that refuses more than that is reloaded long before."""
+"""A worker that refuses commands is reloaded long before this many."""
 
 
 class RuntimeUpdater:
-    """Carries out actions on one HAProxy."""
-
     def __init__(self, socket: HAProxySocket, metrics: Metrics) -> None:
-        """Send on this socket."""
         self._socket = socket
         self._metrics = metrics
         self._refused: dict[Action, str] = {}
@@ -42,27 +36,25 @@ class RuntimeUpdater:
 
     @property
     def prefers_reload(self) -> bool:
-        """True if it has failed so often in a row that the next step should be a reload."""
         return self._failures >= MAX_FAILURES
 
     def on_reloaded(self) -> None:
-        """Note that HAProxy was reloaded: runtime changes are tried again."""
         self._failures = 0
 
     def on_reload_failed(self) -> None:
-        """Note that HAProxy could not be reloaded instead: runtime changes are tried once more."""
+        """Give the runtime API one more try."""
         self._failures = min(self._failures, MAX_FAILURES - 1)
 
     def refused_by(self, pid: int) -> Mapping[Action, str]:
-        """Return what the worker with this pid refused, each with its words."""
+        """Return the actions that this worker has refused, each with its response."""
         return self._refused if pid == self._pid else {}
 
     async def apply(
         self, actions: Sequence[Action], before: Running, then: str, some: PartialQuery | None = None
     ) -> tuple[tuple[Action, ...], Running]:
-        """Send the actions to the worker; returns what it did, and what it runs now, asked with `then` or for `some`.
+        """Return the actions that succeeded, and what HAProxy runs now according to the query `some` or else `then`.
 
-        Raises `ProxyUnreachable` or `ProxyGarbled`: then nothing is known of what it did.
+        Raises `ProxyUnreachable` or `ProxyGarbled`: any number of the actions may have run.
         """
         if before.pid != self._pid:
             self._pid, self._refused = before.pid, {}

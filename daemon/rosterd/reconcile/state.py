@@ -33,24 +33,23 @@ STARTS_WITHIN_S = 10.0
 
 @dataclass(slots=True)
 class Reachability:
-    """Whether the agent or HAProxy answers: `error` is empty while it does, `since` is the start of that state."""
+    """Whether the agent or HAProxy responds: `error` is empty while it does, `since` is the start of that state."""
 
     since: float
     error: str = "not reached yet"
     has_answered: bool = False
 
     def may_still_start(self, now: float) -> bool:
-        """Return whether it has never answered, and the daemon has not waited for long."""
+        """True if it has never responded, and the daemon has not waited long."""
         return not self.has_answered and now < self.since + STARTS_WITHIN_S
 
     def answers(self, now: float) -> None:
-        """Note that it answers."""
         self.has_answered = True
         if self.error:
             self.since, self.error = now, ""
 
     def fails(self, now: float, error: str) -> bool:
-        """Note that it does not answer; returns True if that, or the error, is new."""
+        """Note a failure, and return whether the error is new."""
         is_news = self.error != error
         if not self.error:
             self.since = now
@@ -59,14 +58,12 @@ class Reachability:
 
 
 class AgentState:
-    """The agent's newest reply, whether it answers, and the addresses of this machine. The inbox is the owner."""
+    """The agent's newest reply, whether it responds, and this machine's addresses. Written by `AgentListener`."""
 
     def __init__(self, now: float) -> None:
-        """Start without a reply."""
         self.reachability = Reachability(now)
         self.snapshot: Snapshot | None = None
         self.machine: frozenset[Address] = frozenset()
-        """The known addresses of this machine."""
         self.joins = False
         """Whether the agent was seen to join other members, so that its table may lack them for a while."""
 
@@ -81,44 +78,42 @@ class AgentState:
 
 
 class ManualStates:
-    """The states that were set manually on HAProxy.
+    """The manual overrides: drain and maintenance states that an operator has set on HAProxy.
 
-    A state set manually on the last worker is restored on a new one, until it is seen there or the server is no longer
-    desired: neither a reload nor a crash of HAProxy clears it, whether or not its file has the server.
-
-    A new worker also has each server in maintenance that its text has `disabled`. If no operator had set that on the
-    worker before it, the text is at fault (a `default-server disabled`) or out of date: the state is not a manual one.
+    An override is restored on a new worker until it is seen there or the server is no longer desired, so neither
+    a
+    reload nor a crash clears it. A server that a new worker has in maintenance only because its file says
+    `disabled`
+    (a `default-server disabled`, or an outdated file) is not an override.
     """
 
     def __init__(self) -> None:
-        """Start without any."""
         self.shown: Mapping[ServerKey, AdminState] = {}
-        """Those that the present worker shows."""
         self._restoring: Mapping[ServerKey, AdminState] = {}
-        self._of_text: frozenset[ServerKey] = frozenset()
+        self._disabled_by_file: frozenset[ServerKey] = frozenset()
         self._pid = 0
 
     @property
     def all(self) -> Mapping[ServerKey, AdminState]:
-        """Those that the present worker shows, or is to show again."""
+        """The overrides that the worker shows, or that are yet to be restored on it."""
         return {**self._restoring, **self.shown}
 
     def see(
         self, pid: int, shown: Mapping[ServerKey, AdminState], disabled: frozenset[ServerKey] = frozenset()
     ) -> None:
-        """Take the states that the worker `pid` shows; `disabled` are the servers that its text has in maintenance."""
+        """Take the states that the worker `pid` shows; `disabled` are the servers that its file disables."""
         is_new = pid != self._pid
         if is_new and self._pid:
-            self._of_text = disabled - self.all.keys()
-        self._of_text &= shown.keys()
-        if self._of_text:
-            shown = {key: state for key, state in shown.items() if key not in self._of_text}
+            self._disabled_by_file = disabled - self.all.keys()
+        self._disabled_by_file &= shown.keys()
+        if self._disabled_by_file:
+            shown = {key: state for key, state in shown.items() if key not in self._disabled_by_file}
         waiting = self.all if is_new else self._restoring
         self._restoring = {key: state for key, state in waiting.items() if key not in shown}
         self.shown, self._pid = shown, pid
 
     def restore_only(self, desired: Iterable[ServerKey]) -> None:
-        """Forget the states to restore of all servers but these."""
+        """Forget the pending overrides of all servers but these."""
         if self._restoring:
             wanted = frozenset(desired)
             self._restoring = {key: state for key, state in self._restoring.items() if key in wanted}
@@ -129,15 +124,14 @@ MAX_ANSWERED = 40_000
 
 
 class HAProxyState:
-    """What HAProxy runs, and whether it answers. The observer is the owner."""
+    """What HAProxy runs, and whether it responds. Written by `Observer`."""
 
     def __init__(self, now: float) -> None:
-        """Start without an answer."""
         self.reachability = Reachability(now)
         self.running: Running | None = None
         """What HAProxy runs; None while that is not known."""
         self.generation: Generation | None = None
-        """What HAProxy was last seen to run, apart from health, and since when; None before the first look."""
+        """Identifies what HAProxy was last seen to run, apart from health."""
         self.manual = ManualStates()
         self.answered: Mapping[ServerKey, None] = {}
         """The servers whose check has ever passed, in the order in which that was seen."""
@@ -164,7 +158,6 @@ class HAProxyState:
         template_servers: frozenset[ServerKey] = frozenset(),
         own_weights: frozenset[str] = frozenset(),
     ) -> None:
-        """Take what HAProxy runs, by its own answer."""
         self.reachability.answers(now)
         self.running = running = self._standby.marked(running)
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
@@ -177,14 +170,14 @@ class HAProxyState:
         self._newest = newest
 
     def see_by_master(self, running: Running, template_servers: frozenset[ServerKey] = frozenset()) -> None:
-        """Take the servers that HAProxy has by its master's word: no command reaches them."""
+        """Take the servers as read through the master, while no command reaches the worker."""
         self._see_servers(self._standby.marked(running), template_servers)
         self.running = None
 
     def see_last(
         self, backends: Mapping[str, Mapping[str, RunningServer]], template_servers: frozenset[ServerKey]
     ) -> None:
-        """Take the manual states of the servers that the worker had just before the reload that replaces it."""
+        """Take the overrides that a worker had just before the reload that replaces it."""
         self._newest = ()
         if self.running is not None:
             servers = _SeenServers()
@@ -196,7 +189,6 @@ class HAProxyState:
         self._standby.parked = parked
 
     def forget(self) -> None:
-        """Note that it is not known what HAProxy runs."""
         self.running = None
 
     def _see_servers(self, running: Running, template_servers: frozenset[ServerKey]) -> None:
@@ -263,13 +255,12 @@ class _SeenServers:
 
     def __init__(self) -> None:
         self.answers: Mapping[ServerKey, bool] = {}
-        """Whether the health check of a server passes; absent where that is not known."""
         self.out_of_traffic: Mapping[ServerKey, RunningServer] = {}
-        """The servers that an operator or the text has taken out of the traffic."""
+        """The servers that an operator or the file has taken out."""
         self._backends: Mapping[str, Mapping[str, RunningServer]] = {}
 
     def take(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
-        """Take the observed servers; return those that answer and were not known to answer before."""
+        """Take the observed servers, and return those whose check has begun to pass."""
         answers, out, gone, newly_answering = dict[ServerKey, bool](), dict(self.out_of_traffic), [], []
         for service in self._backends.keys() | backends.keys():
             before, after = self._backends.get(service, {}), backends.get(service, {})
@@ -285,17 +276,17 @@ class _SeenServers:
                         newly_answering.append(key)
                 if server is None:
                     continue
-                if _is_by_hand(server):
+                if _is_override(server):
                     out[key] = server
         self.answers = with_changes(self.answers, answers, gone)
         self.out_of_traffic, self._backends = out, backends
         return newly_answering
 
 
-def _is_by_hand(server: RunningServer) -> bool:
-    """Our own drain is weight 0, and our own maintenance has weight 0 too.
+def _is_override(server: RunningServer) -> bool:
+    """Tell an operator's state from ours: our drain is weight 0, and our maintenance has weight 0 too.
 
-    A server that HAProxy has just added is in maintenance with its weight until the next command, its check still off.
+    A server that was just added is in maintenance with its weight until the next command, its check still off.
     """
     if server.state is AdminState.MAINT:
         return server.has_weight and not (server.check_off and not server.checked)
@@ -303,14 +294,13 @@ def _is_by_hand(server: RunningServer) -> bool:
 
 
 class Membership:
-    """The member table made of all replies, and the penalties of members that come and go. The decider is the owner."""
+    """The member table, and the penalties of flapping members. Written by `Decider`."""
 
     def __init__(self, template_servers: Iterable[ServerKey] = ()) -> None:
-        """Start without members."""
         self.table = EMPTY
         self.penalties: Penalties = {}
         self.template_servers = frozenset(template_servers)
-        """The servers of the template's own: no member is behind them, and the loop adds or removes none of them."""
+        """Static servers: the template defines them, and the loop neither adds nor removes them."""
         self.own_weights: frozenset[str] = frozenset()
         """The services in which each balancer has weights of its own."""
         self._taken: Snapshot | None = None
@@ -336,7 +326,7 @@ class Membership:
         self.table = Table(entries, known.rules, known.unlisted | unlisted)
 
     def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
-        """Return how many records `advance` has to look at."""
+        """Return how many records `advance` has to visit."""
         is_same_validation = TagRules.of(services) == self.table.rules
         if snapshot is None or (snapshot is self._taken and is_same_validation):
             return 0
@@ -367,7 +357,7 @@ class Membership:
             following = advance_some(before, some, now, served=served)
         table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
         self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
-        # Last: after an error before this line, the next turn takes the reply again.
+        # Last: after an error before this line, the next pass takes the reply again.
         self.table, self._taken, self._compared = table, snapshot, None
         return changes
 
@@ -385,11 +375,9 @@ class Membership:
         return self._damped
 
     def take_template_servers(self, keys: Iterable[ServerKey]) -> None:
-        """Take the servers of the template's own."""
         self.template_servers = frozenset(keys)
 
     def take_own_weights(self, services: frozenset[str]) -> None:
-        """Take the services in which each balancer has weights of its own."""
         self.own_weights = services
 
     def _forgets(self, served: Container[str]) -> bool:
@@ -418,7 +406,7 @@ GONE_AFTER_S = 1.0
 """How long its runtime socket may be missing."""
 
 IDLE_AFTER_S = 0.5
-"""How long a master may be without a worker. Its last one has ended, and it waits for an old one that does not end."""
+"""How long a master may have no current worker while it waits for an old one that does not exit."""
 
 _HANGS: Final = "HAProxy runs, but it does not answer on proxy.runtime_socket"
 _SOCKET_LOST: Final = "HAProxy runs, but there is nothing at proxy.runtime_socket: it is made anew"
@@ -426,11 +414,11 @@ _SOCKET_LOST: Final = "HAProxy runs, but there is nothing at proxy.runtime_socke
 
 @dataclass(frozen=True, slots=True)
 class Silence:
-    """The time for which HAProxy's worker has not answered although its master does.
+    """A period in which HAProxy's master responds and its worker does not.
 
-    `since` is when that began (monotonic seconds); None while the worker answers, or the master does not.
-    `reason` says why only a new worker will answer where the daemon asks: HAProxy listens elsewhere, or its worker
-    hangs or is gone. It is empty at first, since a HAProxy that has just started needs a moment.
+    `reason` says why only a reload can end it: HAProxy listens elsewhere, or the worker hangs or is gone. It is
+    empty
+    at first, since a HAProxy that has just started needs a moment.
     """
 
     since: float | None = None
@@ -445,10 +433,7 @@ class Silence:
         return self.reason == _SOCKET_LOST
 
     def after(self, processes: Processes | None, now: float, *, is_gone: bool) -> Silence:
-        """Return the silence after one more look without an answer.
-
-        `processes` are those that the master has, None if it does not answer. `is_gone` says that the socket is gone.
-        """
+        """Return the silence after another failed poll. `processes` is None if the master is silent too."""
         if processes is None:
             return Silence()
         since = now if self.since is None else self.since

@@ -1,4 +1,8 @@
-"""Collects the facts for `weights`, keeps its result, and logs what has changed."""
+"""Collects the facts for `weights`, keeps its result, and logs what has changed.
+
+The file has the configured weights; effective ones are set at run time. So a change of health writes no file, and a
+HAProxy that starts without the daemon spreads the traffic over all servers.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +36,6 @@ from rosterd.weights.zones import Distances, Priorities, Zone, distances_after, 
 
 log = structlog.get_logger(__name__)
 
-# Repeats the health check of each server that is alone in a service whose checks are ignored.
-#
-# HAProxy cannot try such a check: if it failed, the last server of the service would be down. So rosterd makes the same
-# request itself, and has HAProxy check the server again once that succeeds.
 
 CHECK_EVERY_S: Final = 1.0
 
@@ -51,7 +51,12 @@ _MAX_ANSWER: Final = 16384
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class LoneServers:
-    """Keeps which of these servers pass. `changed` wakes the loop."""
+    """Checks each server that is the only one of a service in panic mode. `changed` wakes the loop.
+
+    HAProxy cannot try such a check: a failure would leave the service without a server. So the daemon makes the
+    same
+    request itself, and enables HAProxy's check again once that succeeds.
+    """
 
     services: Callable[[], tuple[ServiceSettings, ...]]
     panic_modes: Callable[[], Mapping[str, PanicMode]]
@@ -60,13 +65,11 @@ class LoneServers:
     passing: frozenset[ServerKey] = field(default=frozenset(), init=False)
 
     async def run(self) -> None:
-        """Check until cancelled."""
         while True:
             await self.check()
             await pause(CHECK_EVERY_S)
 
     async def check(self) -> None:
-        """Check each of these servers once."""
         panic_modes, found = self.panic_modes(), dict[ServerKey, tuple[Server, ServiceSettings]]()
         for service in self.services():
             if (panic_mode := panic_modes.get(service.name)) and (name := panic_mode.lone_server):
@@ -119,11 +122,6 @@ async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, write
         answer += part
     return True
 
-
-# Collects the facts for `weights`, keeps its result, and logs what has changed.
-#
-# The configuration file has the configured weights, and the effective ones are set at run time. So a change of health
-# writes no file, and a HAProxy that starts without the daemon shares the traffic between all servers.
 
 WATCHED_SHARE: Final = 0.1
 """Health is polled often only when at least this part of the checks fails. Among thousands, some fail all the time."""
@@ -258,7 +256,7 @@ class Weighting:
                     yield EnableChecks(service, server.name)
 
     def are_trials(self, actions: Iterable[Action]) -> bool:
-        """Return whether these only switch checks on and off in services that are in panic mode."""
+        """True if the actions only toggle checks in services that are in panic mode."""
         return all(
             isinstance(action, EnableChecks | IgnoreChecks)
             and action.service in self.weights
@@ -267,7 +265,6 @@ class Weighting:
         )
 
     def log_changes(self) -> None:
-        """Log what has begun or ended since the last call."""
         logged, self._logged = self._logged, self.weights
         for service in sorted(self.weights.keys() | logged.keys()):
             before, after = logged.get(service), self.weights.get(service)
@@ -357,7 +354,6 @@ class OutlierWatch:
     found: Mapping[str, Outliers] = field(default_factory=dict, init=False)
 
     async def run(self) -> None:
-        """Read until cancelled."""
         while True:
             began_at = self.clock()
             await self.read()
@@ -407,7 +403,6 @@ class ZoneWatch:
         return self.found.get(service.prefer or "", Distances()).priorities
 
     async def run(self) -> None:
-        """Ask until cancelled."""
         while True:
             await pause(ASK_EVERY_S)
             await self.ask()

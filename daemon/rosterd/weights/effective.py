@@ -120,8 +120,6 @@ class _Scale(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Weights:
-    """The result for one service."""
-
     facts: Facts
     backend: Backend
     """The servers with their effective weights."""

@@ -37,7 +37,6 @@ class Sample(NamedTuple):
 
     @property
     def ratio(self) -> float:
-        """The part that were errors."""
         return self.errors / self.total if self.total else 0.0
 
 
@@ -71,8 +70,6 @@ class Counters(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Ejection:
-    """The last ejection of a server."""
-
     lasts_s: float
     until: float
     error_ratio: float
@@ -80,8 +77,6 @@ class Ejection:
 
 @dataclass(frozen=True, slots=True)
 class Outliers:
-    """The outliers of one service."""
-
     window: Mapping[str, Counters] = field(default_factory=dict)
     """The counters at the beginning of the window."""
     window_at: float = 0.0

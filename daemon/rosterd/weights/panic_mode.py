@@ -51,7 +51,6 @@ class Checks:
 
     @property
     def tried_for_s(self) -> float:
-        """The length of a trial."""
         return max(TRIED_FOR_S, TRIED_INTERVALS * self.interval_s)
 
 
@@ -82,7 +81,6 @@ class PanicMode:
 
     @property
     def is_on(self) -> bool:
-        """Whether the service is in panic mode."""
         return bool(self.forced or self.tried)
 
     @property

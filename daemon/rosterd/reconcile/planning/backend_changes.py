@@ -1,12 +1,11 @@
-"""Services that come and go: HAProxy makes and removes their backends at run time, from version 3.4 on.
+"""Adds and removes the backends of services at run time, which HAProxy supports from 3.4 on. Pure.
 
-Pure. The digest that HAProxy shows does not cover these backends, so they are compared with those of the text that it
-runs. Rules:
+The config hash does not cover these backends, so they are compared with the parsed configuration of the worker.
 
-- A new backend needs a `defaults` section that the worker has, with the same lines. Otherwise, in older versions, and
-  where the options of a backend change, the difference is a reason to reload.
-- Host names lead to a service once one of its servers has passed its first check, or none is awaited.
-- A backend is removed like a server: first no host name leads to it, then its servers finish their requests.
+- A new backend needs a `defaults` section that the worker already has, with the same lines. Otherwise, in older
+  versions, and when the options of a backend change, HAProxy is reloaded.
+- Host names are mapped to a service once one of its servers has passed its first check, or none is awaited.
+- A backend is removed like a server: first its host names go, then its servers finish their requests.
 """
 
 from __future__ import annotations

@@ -1,4 +1,19 @@
-"""Compares desired with running servers, and finds the runtime actions between them."""
+"""Compares desired with running servers, and finds the next step between them. Pure.
+
+A plan is one step. What it waits for is read back, and the next plan continues from what HAProxy shows then. Health is
+not a difference. A change that this HAProxy cannot take at run time is a reason to reload; the others do not wait.
+
+- A new server has its weight at once, and HAProxy sends it no request before its first check has passed. One with an
+  agent check or `init-state`, or whose addition was interrupted, gets its weight after that check.
+- A server whose first check HAProxy has skipped is removed and added again, which starts a check at once.
+- A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
+  drain deadline.
+- A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
+  the business of `policy`.
+- An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
+  that, and enabled again with the server's weight.
+- In panic mode the checks of failing servers are disabled, and enabled again afterwards.
+"""
 
 from __future__ import annotations
 
@@ -37,22 +52,6 @@ from rosterd.model import (
 from rosterd.proxy.config_text import add_server
 from rosterd.reconcile.health import DirtySet
 
-# The next step from the servers that HAProxy runs to those that are desired, by its runtime API.
-#
-# Pure. Rules:
-#
-# - A new server has its weight at once, and HAProxy sends it no request before its first health check has passed. One
-#   with an agent check or `init-state` gets its weight after that, and so does one of which the addition was cut off.
-# - A server is removed in steps: weight 0, maintenance, removal. The last two come when no request runs on it, or at
-# the
-#   drain deadline.
-# - A server whose first check HAProxy has put off is removed and added again: that begins a check at once.
-# - A server that is to be removed keeps the traffic while no other server would take it and another one is about to:
-#   until the first checks have results. The minimum of servers is decided by `policy`.
-# - While the agent of a server is on (`agent-check`), weight and state are the agent's. It is switched off before the
-#   server is removed, since it would undo that, and on again with the server's weight.
-# - The checks of a server that is to serve whatever they say are switched off, and on again afterwards.
-
 FIRST_CHECK = "its first check"
 REPLACEMENT = "another server to take its traffic"
 EARLIER_ADDITIONS = "the additions before it"
@@ -62,10 +61,9 @@ MAX_SLICED_SHARE = 0.1
 replace the old servers, the first slice would otherwise get all the traffic."""
 
 _HAVE_CHECK = frozenset({"check", "agent-check"})
-"""Options of a server that gets no request at first."""
+"""Options with which a new server gets no request at first."""
 
 NAMES_SHOWN = 3
-"""How many servers a reason names."""
 
 BUSY_FACTOR = 4.0
 MAX_BUSY_S = 5.0
@@ -74,28 +72,27 @@ MAX_BUSY_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class PlanningContext:
-    """What the plan may use, and what is known besides desired and running state.
-
-    `departed` is the time since which a (service, server) that is not desired gets no new requests, `unchecked` the
-    time since which the first check of one has been due without beginning, `refused` the worker's answer to an action
-    that it rejected. A first check should begin within `check_s`; whether it has is judged by what HAProxy ran at
-    `looked_at`, which may be a while ago. An HAProxy that takes `answer_s` for an answer is busy, and begins checks
-    late too. Times are monotonic seconds. To `closed` services no server is added at run time: the options of servers
-    that stay there change with it, and until the reload two servers could take traffic where the text has one. In
-    `awaited` services the coming reload adds servers of the template's own. `unsettled` is any earlier comparison.
-    """
+    """What a runtime step depends on besides desired and running state. Times are monotonic seconds."""
 
     now: float = 0.0
     drain_s: float = 0.0
     departed: Mapping[ServerKey, float] = field(default_factory=dict)
+    """Since when each undesired server gets no new requests."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
+    """Since when the first check of a server has been due without beginning."""
     refused: Mapping[Action, str] = field(default_factory=dict)
     check_s: float = math.inf
+    """The time within which a first check should begin."""
     closed: frozenset[str] = frozenset()
+    """Services that take no new server before the reload: it changes the options of the others too, and until then
+    two servers could take traffic where the configuration allows one, such as two writers of a database."""
     awaited: frozenset[str] = frozenset()
-    looked_at: float = math.inf
-    answer_s: float = 0.0
-    unsettled: DirtySet = field(default_factory=DirtySet)
+    """Services to which the coming reload adds static servers."""
+    polled_at: float = math.inf
+    latency_s: float = 0.0
+    """The latency of the last poll. A busy HAProxy starts its checks late too."""
+    dirty: DirtySet = field(default_factory=DirtySet)
+    """The previous diff, used as a cache."""
 
 
 def max_additions(servers: int) -> int:
@@ -114,24 +111,25 @@ def state_in_haproxy(server: Server) -> AdminState:
 
 
 class RuntimeStep:
-    """The step while it is made: `actions`, what they wait for, and `reasons` for a reload beside them."""
+    """Builds one step: `actions`, what they wait for, and `reasons` to reload. `running` has no static servers."""
 
-    def __init__(self, desired: Desired, running: Running, means: PlanningContext, reasons: tuple[Reason, ...]) -> None:
-        """Begin with the reasons to reload that are known already; `running` has no servers of the template's own."""
+    def __init__(
+        self, desired: Desired, running: Running, context: PlanningContext, reasons: tuple[Reason, ...]
+    ) -> None:
         self.actions: list[Action] = []
         self.waits: list[Wait] = []
         self.reasons = list(reasons)
         self._is_other_text = bool(reasons)
         self._desired = desired
         self._running = running
-        self._means = means
+        self._context = context
 
     def take(self) -> None:
         """Compare all servers. Nothing is done with an HAProxy whose configuration is not from rosterd."""
         if not self._running.structure:
             # Not made by us: what its backends are is not known, and a name may be the same by chance.
             return
-        unsettled = self._means.unsettled.after(self._desired, self._running)
+        dirty = self._context.dirty.after(self._desired, self._running)
         forced: dict[str, set[str]] = {}
         for service, name in self._desired.forced:
             forced.setdefault(service, set()).add(name)
@@ -140,13 +138,13 @@ class RuntimeStep:
             found = self._running.backends.get(backend.service, {})
             if not found and self._is_other_text:
                 continue  # it may not even be there yet
-            names = unsettled.names[backend.service].union(forced.get(backend.service, ()))
+            names = dirty.names[backend.service].union(forced.get(backend.service, ()))
             if not names:
                 continue
             wanted = backend.by_name
             additions.append((backend, found, [wanted[name] for name in sorted(names) if name not in found]))
             returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
-            is_awaited = backend.service in self._means.awaited or any(not each.up for each in returning)
+            is_awaited = backend.service in self._context.awaited or any(not each.up for each in returning)
             stay = _stay(backend, found, is_awaited=is_awaited)
             for name in sorted(stay.union(name for name in names if name in found)):
                 if name in stay:
@@ -161,7 +159,7 @@ class RuntimeStep:
     # --- servers to add or to update ----------------------------------------------------------------------------
 
     def _add_new(self, backend: Backend, found: Mapping[str, RunningServer], new: Sequence[Server]) -> None:
-        if new and backend.service in self._means.closed:
+        if new and backend.service in self._context.closed:
             names = ", ".join(server.name for server in new[:NAMES_SHOWN])
             detail = f"{backend.service}: {names} with the other options that servers beside it get"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
@@ -199,7 +197,7 @@ class RuntimeStep:
         if _is_of_another_line(server, found):
             detail = f"{service}/{name}: weight {found.initial_weight} to {server.weight}, on a line with agent-check"
             self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
-            if found.agent is AgentCheck.ON:  # it makes its own of every weight
+            if found.agent is AgentCheck.ON:  # the agent check overrides any weight that we set
                 return
         is_out = not _takes_traffic(server) and (weight, found.state) != (server.weight, state)
         if found.agent is AgentCheck.ON and is_out:
@@ -237,31 +235,32 @@ class RuntimeStep:
         if weight == server.weight:
             return
         if found.agent is AgentCheck.OFF and _takes_traffic(server) and found.check_failure and not found.up:
-            return  # the commands for its agent would end that it is down
+            return  # enabling the agent check would mark a failed server up
         self._act(SetWeight(service, name, server.weight))
         if found.agent is AgentCheck.OFF and weight == 0 and not _is_of_another_line(server, found):
             self._act(EnableAgent(service, name))
 
     def _disable_agent(self, service: str, found: RunningServer) -> None:
-        """Switch the agent of a server off, since it would undo what is set, and clear the state that it gave."""
+        """Disable the agent check, which would undo our changes, and clear the state that it has set."""
         self._act(DisableAgent(service, found.name))
         self._act(SetWeight(service, found.name, 0))
         if found.out_by_agent is not AdminState.READY:
             self._act(SetState(service, found.name, AdminState.READY))
 
     def _is_put_off(self, key: ServerKey) -> bool:
-        """Return whether the first check was due before checks were enabled: HAProxy then waits for a whole `inter`."""
-        since = self._means.unchecked.get(key)
-        late_s = self._means.check_s + min(BUSY_FACTOR * self._means.answer_s, MAX_BUSY_S)
-        return since is not None and min(self._means.now, self._means.looked_at) >= since + late_s
+        """True if the first check fell due before it was enabled: HAProxy then waits for a whole `inter`."""
+        since = self._context.unchecked.get(key)
+        late_s = self._context.check_s + min(BUSY_FACTOR * self._context.latency_s, MAX_BUSY_S)
+        return since is not None and min(self._context.now, self._context.polled_at) >= since + late_s
 
     # --- servers to remove -----------------------------------------------------------------------------------------
 
     def _remove_step(self, service: str, server: RunningServer) -> None:
-        """Take the next step of removing a server."""
         name = server.name
         sessions = self._running.sessions.get((service, name))
-        is_late = self._means.now >= self._means.departed.get((service, name), self._means.now) + self._means.drain_s
+        is_late = (
+            self._context.now >= self._context.departed.get((service, name), self._context.now) + self._context.drain_s
+        )
         if server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
             self.waits.append(Wait(service, name, "running requests"))
@@ -280,14 +279,14 @@ class RuntimeStep:
             self._act(RemoveServer(service, name))
 
     def _take_out(self, service: str, name: str, weight: int) -> None:
-        """Put a server with this weight into maintenance; with a weight, that would look as if done by hand."""
+        """Put a server into maintenance, with weight 0 so that it is not taken for a manual override."""
         if weight > 0:
             self._act(SetWeight(service, name, 0))
         self._act(SetState(service, name, AdminState.MAINT))
 
     def _act(self, action: Action) -> bool:
         """Add an action to the plan; returns False if this worker has refused it before: a reason to reload."""
-        refusal = self._means.refused.get(action)
+        refusal = self._context.refused.get(action)
         if refusal is None:
             self.actions.append(action)
             return True
@@ -297,10 +296,11 @@ class RuntimeStep:
 
 
 def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
-    """Return the servers that stay for a while although they are to be removed.
+    """Return the servers that are to be taken out, but keep their traffic for now.
 
-    They take traffic now, without them no server would, and another one is about to: after its first check, in panic
-    mode, or because a reload adds a server of the template's own.
+    Without them no server would serve, and another one is about to: after its first check, in panic mode, or
+    because
+    a reload adds a static server.
     """
     if any(
         _takes_traffic(server) and server.name in found and _serves(found[server.name]) for server in backend.servers
@@ -317,12 +317,11 @@ def _takes_traffic(server: Server) -> bool:
 
 
 def _is_of_another_line(server: Server, found: RunningServer) -> bool:
-    """True if the agent of a server would name a percentage of another weight than the one that is desired."""
+    """True if the agent's percentages would refer to an initial weight other than the desired one."""
     return found.agent is not AgentCheck.NONE and server.weight not in (0, found.initial_weight)
 
 
 def _is_in(found: RunningServer) -> bool:
-    """Return whether HAProxy sends requests to the server when it is up."""
     return found.weight > 0 and found.state is AdminState.READY
 
 
@@ -330,35 +329,22 @@ def _serves(found: RunningServer) -> bool:
     return _is_in(found) and found.up
 
 
-# Desired against running: what must be done, as a value.
-#
-# Pure. `compare` returns `Nothing`, `Runtime(actions, waits)` or `Reload(reasons, actions)`. Acting is elsewhere, so
-# that
-# `rosterd plan` can print the plan. `runtime_step` has the rules for servers; these are for all differences:
-#
-# - Only differences count. Health is no difference: a server that HAProxy sees down is as desired as one that is up.
-# - A plan is one step. What it waits for (a first check, the end of running requests) is read again, and the next plan
-#   continues from what HAProxy shows then; the progress of a server is not remembered.
-# - A difference of structure, and a change that this HAProxy does not take at run time, are reasons to reload. The
-# other
-#   changes do not wait for the reload.
-
-
 def compare(
-    desired: Desired, running: Running, means: PlanningContext | None, text: tuple[Reason, ...] | None = None
+    desired: Desired, running: Running, context: PlanningContext | None, text: tuple[Reason, ...] | None = None
 ) -> Plan:
-    """Return the next step from what HAProxy runs to what is desired; without means, by reloads alone.
+    """Return the next step toward the desired state; without a `context`, by reloads alone.
 
-    `text` are the reasons to reload that the text gives beside its servers; without them two digests are compared.
-    The template's own servers are no difference: they are part of the text.
+    `text` are the reasons to reload besides servers; by default the config hashes are compared. Static servers
+    are
+    part of the configuration, and are not compared here.
     """
     found = structure_reasons(desired, running) if text is None else text
     own = desired.contents.template_servers if desired.contents else {}
     running = running.without(own)
-    if means is None:
+    if context is None:
         reasons = (*found, *_all_reasons(desired, running))
         return Reload(reasons) if reasons else Nothing()
-    step = RuntimeStep(desired, running, means, found)
+    step = RuntimeStep(desired, running, context, found)
     step.take()
     if step.reasons:
         return Reload(tuple(step.reasons), tuple(step.actions), tuple(step.waits))
@@ -377,11 +363,10 @@ def is_settled(plan: Plan) -> bool:
 
 
 def acts(plan: Plan | None) -> bool:
-    """Return whether the plan has an action or a reload."""
     return isinstance(plan, Reload) or (isinstance(plan, Runtime) and bool(plan.actions))
 
 
-def without_drains_by_hand(desired: Desired) -> Desired:
+def without_manual_drains(desired: Desired) -> Desired:
     """Return what a new worker runs at first: no file has a drain state, so a manual drain is weight 0 there."""
     backends = tuple(replace(backend, servers=tuple(map(_as_in_file, backend.servers))) for backend in desired.backends)
     return replace(desired, backends=backends)

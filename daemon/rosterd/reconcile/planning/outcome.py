@@ -1,7 +1,4 @@
-"""An outcome: the decision at one moment, what HAProxy should run by it, and its configuration text.
-
-Pure. An outcome has the values that it was made from, so that the loop can keep it while none of them has changed.
-"""
+"""A decision with its inputs and its rendered configuration, reused until one of the inputs changes. Pure."""
 
 from __future__ import annotations
 
@@ -20,13 +17,11 @@ from rosterd.policy.incremental import Past, decide_changes
 _rest_of = attrgetter(
     *(each.name for each in fields(PolicyInput) if each.compare and each.name not in {"served", "answering"})
 )
-"""Returns the values of a view besides the lines and the results of health checks."""
+"""Returns the policy input without the served lines and the check results."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What was decided and rendered, with the values that it was made from."""
-
     table: Table
     blueprint: ConfigRevision
     view: PolicyInput
@@ -35,15 +30,13 @@ class Outcome:
 
     @property
     def text(self) -> str:
-        """The configuration text."""
         return self.desired.text
 
     def with_desired(self, desired: Desired) -> Outcome:
-        """Return the outcome with this desired state; itself if it has that."""
         return self if desired is self.desired else replace(self, desired=desired)
 
     def aside(self) -> Variables:
-        """Return the variables of the same configuration with HAProxy's runtime socket at another path beside it."""
+        """Return the variables for the same configuration with the runtime socket at a neighbouring path."""
         settings = self.blueprint.settings
         proxy = settings.proxy
         path = proxy.runtime_socket
@@ -52,11 +45,11 @@ class Outcome:
         return variables(self.desired.structure, aside, settings.services, backends, balancers, settings.tls)
 
     def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
-        """Return the decision that follows this one by the same blueprint; None if `decide` has to make it."""
+        """Decide incrementally; None if a full decision is needed."""
         settings, past = self.blueprint.settings, Past(self.table, self.view, self.decision)
         return decide_changes(past, table, self.blueprint.ports, view, settings.policy, now)
 
-    def is_up_to_date(self, table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float) -> bool:
+    def is_up_to_date(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> bool:
         """Return whether a new decision from these values would be the same."""
         review_at = self.decision.review_at
         if review_at is not None and review_at <= now:
@@ -65,7 +58,7 @@ class Outcome:
             return False
         if not self._has_same_relevant_checks(view):
             return False
-        return (self.table, self.blueprint, _rest_of(self.view)) == (table, blueprint, _rest_of(view))
+        return (self.table, self.blueprint, _rest_of(self.view)) == (table, revision, _rest_of(view))
 
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed. Only kept servers' health can."""
@@ -85,16 +78,13 @@ class Outcome:
 
 
 def next_decision(
-    table: Table, blueprint: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
+    table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
 ) -> tuple[Decision, Desired | None]:
-    """Return the decision, and what HAProxy should run by it: None if that has to be rendered.
-
-    What the last outcome has is used where it is the same.
-    """
-    settings = blueprint.settings
-    last = last if last is not None and last.blueprint == blueprint else None
+    """Return the decision, and the last desired state if that still fits; otherwise it has to be rendered."""
+    settings = revision.settings
+    last = last if last is not None and last.blueprint == revision else None
     following = last.decision_after(table, view, now) if last is not None else None
     decision = following or decide(table, settings.services, view, settings.policy, now)
-    if last is None or last.blueprint.balancers != blueprint.balancers or last.decision.backends != decision.backends:
+    if last is None or last.blueprint.balancers != revision.balancers or last.decision.backends != decision.backends:
         return decision, None
     return decision, last.desired

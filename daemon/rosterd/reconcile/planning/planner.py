@@ -1,4 +1,14 @@
-"""The plan of a reconcile pass: nothing, runtime actions, or a reload with its reasons."""
+"""The plan of a pass: nothing, runtime actions, or a reload with its reasons. Pure.
+
+The daemon and `rosterd plan` both call `next_plan`, so they cannot disagree. `diff` compares the servers; this module
+compares the rest of the configuration, and `Planner` remembers what a plan needs from earlier passes.
+
+- Any difference outside the server lines, or in the options of a server, is a reason to reload. With `reload.on_text`
+  set to `warn` it is only reported, unless an edit caused it.
+- A candidate that needs a new worker gets no runtime commands before its reload.
+- What a reload cannot fix is no reason for one: a server that the template omits, or a difference that survived a
+  reload with this very configuration. These are reported in `Planned.left`.
+"""
 
 from __future__ import annotations
 
@@ -40,38 +50,29 @@ from rosterd.reconcile.planning.diff import (
     PlanningContext,
     compare,
     structure_reasons,
-    without_drains_by_hand,
+    without_manual_drains,
 )
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.reconcile.state import Membership
 from rosterd.settings import Settings
 
-# What is to be done now: the one way from what should be and what is known to a plan.
-#
-# Pure. The daemon and `rosterd plan` call `next_plan` with the same kind of values, so that they cannot differ. Around
-# `diff.compare`, which knows servers, it compares the texts. Rules:
-#
-# - The frame of the text and the options of its servers are compared with those of the text that HAProxy runs. Each
-#   difference is a reason to reload, or is only said where `reload.on_text` is `warn` and no edit has made it.
-# - A candidate on trial that needs a new worker has nothing done for it before: its plan is a reload without actions.
-# - What no reload can bring about is no reason for one: a server that the text leaves out, and a difference that a
-# reload
-#   with the very same text has left. It is said in `Planned.left`.
-
 CHECK_LATE_S = 0.005
-"""How much later than `health_check_spread_s` a first check may begin before it counts as put off."""
+"""How long after `health_check_spread_s` a first check that has not begun counts as skipped.
+
+In a large backend that is common: each command for a new server searches HAProxy's list of servers, so the check
+can
+fall due before the command that enables it.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannerInput:
-    """All that a plan is made from.
+    """Everything that a plan is made from.
 
-    `text` is what is known of the text that HAProxy runs, `seen` what is known besides, without the limits of the
-    settings. `by_reload` says that only reloads are used for once, although the settings allow changes at run time.
-    `on_trial` says that the text is a candidate's that a proven one can stand in for. `reload_anyway` is why HAProxy
-    has to be reloaded whatever it runs, empty where nothing is. `left` are the differences that a reload with this very
-    text has left.
+    `text` is the worker's configuration. `seen` lacks the limits that come from the settings. `by_reload` forbids
+    runtime commands for once. `on_trial` marks a candidate that the last good revision can stand in for.
+    `reload_anyway` is a reason to reload whatever HAProxy runs. `left` survived a reload with this configuration.
     """
 
     desired: Desired
@@ -87,11 +88,11 @@ class PlannerInput:
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """The plan; None while it is not known what HAProxy runs.
+    """A plan, which is None while it is unknown what HAProxy runs.
 
-    `left` are differences that the plan does not remove; `futile` are those of them that a reload has not removed,
-    which means that HAProxy does not run what is desired. `lines` are the differences of the texts. `meanwhile` is what
-    is done by proven settings and template while a reload waits for its time.
+    `left` are differences that the plan does not remove, and `futile` those of them that survived a reload.
+    `lines` is
+    the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
     """
 
     plan: Plan | None
@@ -101,75 +102,74 @@ class Planned:
     meanwhile: Plan = field(default_factory=Nothing)
 
 
-def next_plan(situation: PlannerInput) -> Planned:
-    """The next step of HAProxy towards what is desired."""
-    if situation.reload_anyway:
-        return Planned(Reload((Reason(ReasonKind.STRUCTURE, situation.reload_anyway),)))
-    running = situation.running
+def next_plan(inputs: PlannerInput) -> Planned:
+    if inputs.reload_anyway:
+        return Planned(Reload((Reason(ReasonKind.STRUCTURE, inputs.reload_anyway),)))
+    running = inputs.running
     if running is None:
         return Planned(None)
-    backends = _backends(situation, running)
-    found = _text_difference(situation, running, backends)
-    desired, omitted = _without_omitted(with_leaving(situation.desired, backends.gone))
-    is_only_said = situation.settings.reload.on_text == "warn" and not found.is_edit
-    reasons = () if is_only_said else found.reasons
-    closed = frozenset() if is_only_said or found.is_edit else found.services
-    plan = with_backends(_plan(situation, desired, running, reasons, closed), backends, running, situation.text)
+    backends = _backends(inputs, running)
+    found = _text_difference(inputs, running, backends)
+    desired, omitted = _without_omitted(with_leaving(inputs.desired, backends.gone))
+    is_only_reported = inputs.settings.reload.on_text == "warn" and not found.is_edit
+    reasons = () if is_only_reported else found.reasons
+    closed = frozenset() if is_only_reported or found.is_edit else found.services
+    plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.text)
     # A reload that brings services or takes them away does so with their host names.
     if not (isinstance(plan, Reload) and (backends.reasons or backends.new or backends.gone)):
-        plan = _with_hosts(plan, situation, running)
+        plan = _with_hosts(plan, inputs, running)
     futile: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
-        futile = tuple(reason for reason in plan.reasons if reason in situation.left)
+        futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
         plan = _without(replace(plan, lines=found.lines), futile)
-    left = (*omitted, *(found.reasons if is_only_said else ()), *futile)
+    left = (*omitted, *(found.reasons if is_only_reported else ()), *futile)
     return Planned(plan, left, futile, found.lines)
 
 
-def is_trial_by_reload(situation: PlannerInput) -> bool:
-    """True if the text is a candidate's that needs a new worker: nothing is done for it before that."""
-    running = situation.running
-    if running is None or not situation.on_trial:
+def is_trial_by_reload(inputs: PlannerInput) -> bool:
+    """True for a candidate that needs a new worker."""
+    running = inputs.running
+    if running is None or not inputs.on_trial:
         return False
-    return bool(_text_difference(situation, running, _backends(situation, running)).reasons)
+    return bool(_text_difference(inputs, running, _backends(inputs, running)).reasons)
 
 
 def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
-    """What a worker that was made from the desired text should run, and does not."""
+    """Return how a worker that has just loaded the desired configuration differs from it."""
     shown, _ = _without_omitted(desired)
-    plan = compare(without_drains_by_hand(shown), running, None)
+    plan = compare(without_manual_drains(shown), running, None)
     return plan.reasons if isinstance(plan, Reload) else ()
 
 
 def _plan(
-    situation: PlannerInput, desired: Desired, running: Running, reasons: tuple[Reason, ...], closed: frozenset[str]
+    inputs: PlannerInput, desired: Desired, running: Running, reasons: tuple[Reason, ...], closed: frozenset[str]
 ) -> Plan:
-    if situation.on_trial and reasons:
+    if inputs.on_trial and reasons:
         return Reload(reasons)
-    proxy = situation.settings.proxy
+    proxy = inputs.settings.proxy
     if proxy.apply_mode == "reload":
         plan = compare(desired, running, None, reasons)
-    elif situation.by_reload:
-        # What no file can say would be a reason to reload without end.
-        plan = compare(without_drains_by_hand(desired), running, None, reasons)
+    elif inputs.by_reload:
+        # No file can express a manual drain, which would thus be a reason to reload for ever.
+        plan = compare(without_manual_drains(desired), running, None, reasons)
     else:
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
-        means = replace(situation.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
-        plan = compare(desired, running, means, reasons)
-    return Reload(plan.reasons) if situation.on_trial and isinstance(plan, Reload) else plan
+        context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
+        plan = compare(desired, running, context, reasons)
+    return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
 
-def _backends(situation: PlannerInput, running: Running) -> BackendChanges:
-    by_reload = situation.by_reload or situation.settings.proxy.apply_mode == "reload"
-    refused = None if by_reload else situation.seen.refused
-    return backend_changes(situation.desired, running, situation.text, refused)
+def _backends(inputs: PlannerInput, running: Running) -> BackendChanges:
+    by_reload = inputs.by_reload or inputs.settings.proxy.apply_mode == "reload"
+    refused = None if by_reload else inputs.seen.refused
+    return backend_changes(inputs.desired, running, inputs.text, refused)
 
 
-def _with_hosts(plan: Plan, situation: PlannerInput, running: Running) -> Plan:
+def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
     """Return the plan with the changes of the map of host names, which a new worker reads from its file."""
-    contents, known, proxy = situation.desired.contents, situation.text.contents, situation.settings.proxy
-    if contents is None or (situation.on_trial and isinstance(plan, Reload)):
+    contents, known, proxy = inputs.desired.contents, inputs.text.contents, inputs.settings.proxy
+    if contents is None or (inputs.on_trial and isinstance(plan, Reload)):
         return plan
     before = known.hosts if known else {}
     if before == contents.hosts:
@@ -180,9 +180,9 @@ def _with_hosts(plan: Plan, situation: PlannerInput, running: Running) -> Plan:
         changes = tuple(each for each in changes if each.command == "del" or each.service not in awaiting)
     if not changes:
         return plan
-    refused = situation.seen.refused
+    refused = inputs.seen.refused
     obstacle = next((f"host {each.host}: HAProxy refused: {refused[each]}" for each in changes if each in refused), "")
-    if known is None or obstacle or situation.by_reload or proxy.apply_mode == "reload" or not is_word(path):
+    if known is None or obstacle or inputs.by_reload or proxy.apply_mode == "reload" or not is_word(path):
         reason = Reason(ReasonKind.TEXT, obstacle or f"host names: {len(changes)} changed")
         if isinstance(plan, Reload):
             return replace(plan, reasons=(*plan.reasons, reason))
@@ -191,7 +191,7 @@ def _with_hosts(plan: Plan, situation: PlannerInput, running: Running) -> Plan:
 
 
 def _awaited(desired: Desired, running: Running) -> frozenset[str]:
-    """The services in which the text has a server of the template's own that HAProxy does not run."""
+    """Return the services with a static server that HAProxy does not run yet."""
     own = desired.contents.template_servers if desired.contents else {}
     return frozenset(service for service, name in own if name not in running.backends.get(service, {}))
 
@@ -204,7 +204,7 @@ def _without(plan: Reload, futile: tuple[Reason, ...]) -> Plan:
 
 
 def _without_omitted(desired: Desired) -> tuple[Desired, list[Reason]]:
-    """The desired state without the servers that its text has no line for, and those as reasons."""
+    """Return the desired state without the servers that the template omits, and those as reasons."""
     omitted = desired.omitted
     if not omitted:
         return desired, []
@@ -217,12 +217,12 @@ def _without_omitted(desired: Desired) -> tuple[Desired, list[Reason]]:
     return replace(desired, backends=backends), [Reason(ReasonKind.TEXT, detail) for detail in details]
 
 
-# --- the texts --------------------------------------------------------------------------------------------------
+# --- the rest of the configuration ------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class _Difference:
-    """What differs beside the servers. In `services` options of servers do; `is_edit` says that an edit made it."""
+    """What differs besides the set of servers. In `services`, options of servers differ."""
 
     reasons: tuple[Reason, ...] = ()
     lines: tuple[LineChange, ...] = ()
@@ -230,8 +230,8 @@ class _Difference:
     is_edit: bool = False
 
 
-def _text_difference(situation: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
-    desired, known = situation.desired, situation.text
+def _text_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
+    desired, known = inputs.desired, inputs.text
     contents = desired.contents
     if contents is None or not running.structure:
         return _Difference(structure_reasons(desired, running), is_edit=True)
@@ -242,7 +242,7 @@ def _text_difference(situation: PlannerInput, running: Running, backends: Backen
         reasons = (*backends.reasons, *(change.reason for change in changed))
         if backends.reasons and known.contents is not None:
             lines = (*frame_changes(known.contents, contents), *lines)
-        return _Difference(reasons, lines, services, is_edit=bool(backends.reasons) or situation.on_trial)
+        return _Difference(reasons, lines, services, is_edit=bool(backends.reasons) or inputs.on_trial)
     if known.contents is not None:
         lines = (*frame_changes(known.contents, contents), *lines)
     detail = _in_figures(lines, known, f"{running.structure} to {desired.structure}")
@@ -299,7 +299,7 @@ class _OptionsChange:
 def _changed_options(
     wanted: Mapping[ServerKey, Options], running: Running, known: RunningConfig
 ) -> Iterator[_OptionsChange]:
-    """The servers that are there and should have other options, together where all is the same."""
+    """Yield the running servers whose options differ, grouped by old and new options."""
     groups: dict[tuple[str, Options | None, Options], list[str]] = {}
     for key in sorted(changed_keys(known.options, wanted)):
         service, name = key
@@ -320,23 +320,16 @@ def _mixed(wanted: Mapping[ServerKey, Options]) -> frozenset[str]:
     return frozenset(service for service, different in found.items() if len(different) > 1)
 
 
-# The planner: it gathers from turn to turn what a plan is made from, for `next_plan`.
-#
-# Pure. It remembers what a plan needs of the past: which servers are being added or removed since when, the text that
-# HAProxy was made from, the differences that a reload has left. All else comes as a value.
-
 MAX_DIFFERENCES_SHOWN = 3
-"""Maximum number of differences left by a reload that an error names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerState:
     """HAProxy's worker at the time of a plan.
 
-    `running` is None while it is not known what it runs. `refused` has its answers to the actions that it rejected.
-    `by_reload` says that the runtime API has failed too often to be used. `silence` is why only a new worker will
-    answer, `certificate` why only a new one will have a certificate; both are empty where none is needed for that.
-    `looked_at` is when HAProxy was asked for `running`, `answer_s` how long the answer took.
+    `by_reload` says that the runtime API has failed too often. `silence` and `certificate` are reasons why only a
+    new
+    worker will respond, or have a certificate; both are usually empty.
     """
 
     running: Running | None
@@ -344,17 +337,13 @@ class WorkerState:
     by_reload: bool = False
     silence: str = ""
     certificate: str = ""
-    looked_at: float = math.inf
-    answer_s: float = 0.0
+    polled_at: float = math.inf
+    latency_s: float = 0.0
 
 
 class Planner:
-    """Makes plans for one HAProxy, each from the values of a turn and from what was done before."""
-
     def __init__(self, rollout: Rollout, membership: Membership) -> None:
-        """Start without a plan."""
         self.planned = Planned(None)
-        """The newest plan."""
         self._rollout = rollout
         self._membership = membership
         self.transitions = Transitions()
@@ -363,14 +352,13 @@ class Planner:
         self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
 
     def knows_config_of(self, running: Running) -> bool:
-        """True if the text that this worker was made from was looked for."""
         return running.pid == self._text.pid
 
     def learn_config(self, desired: Desired, running: Running, *, on_disk: str | None, good: str | None) -> None:
-        """Find the text of a worker that was not made by a reload of this process.
+        """Find the configuration of a worker that this process did not start by a reload.
 
-        A daemon that has just started finds a file that may be newer than what HAProxy runs, and the last good one.
-        HAProxy that was started anew meanwhile has read the file.
+        When the daemon starts, the file may be newer than the worker. A HAProxy that restarts later has read the
+        file.
         """
         texts: Iterable[str | None] = (good, on_disk) if self._text.pid == 0 else (on_disk, good)
         own = template_servers_of(desired, running, self._rollout.newest, self._rollout.last_good_or_candidate)
@@ -379,14 +367,10 @@ class Planner:
             self._converged = None
 
     def plan(self, outcome: Outcome, proven: Outcome | None, worker: WorkerState, now: float) -> Planned:
-        """Return the plan.
-
-        `proven` is the desired state by proven settings and template: `outcome` itself, unless that is a candidate's.
-        """
         on_trial = proven is not outcome and not self._rollout.goes_back
-        if not (on_trial and is_trial_by_reload(self._situation(outcome, worker, now, on_trial=True))):
+        if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):
             self._note_transitions(outcome, worker.running, now)
-        planned = next_plan(self._situation(outcome, worker, now, on_trial=on_trial))
+        planned = next_plan(self._inputs(outcome, worker, now, on_trial=on_trial))
         self.transitions.note_plan(planned.plan)
         if isinstance(planned.plan, Reload) and proven is not None:
             meanwhile = planned.plan if proven is outcome else self._meanwhile(proven, worker, now)
@@ -395,9 +379,9 @@ class Planner:
         return planned
 
     def is_drift(self, planned: Planned, desired: Desired) -> bool:
-        """Return whether HAProxy has changed although the desired state has not: the daemon has not done that."""
+        """True if HAProxy has changed although the desired state has not."""
         if isinstance(planned.plan, Nothing):
-            self._converged, self._text = desired, self._text.as_in(desired)
+            self._converged, self._text = desired, self._text.sharing_options_of(desired)
             return False
         if planned.plan is None:
             return False
@@ -405,18 +389,15 @@ class Planner:
         return converged == desired
 
     def expect_new_worker(self) -> None:
-        """Note that HAProxy is about to be reloaded: for a moment a new worker differs, and that is no drift."""
+        """A new worker differs for a moment, which is no drift."""
         self._converged = None
 
     def note_actions(self, done: tuple[Action, ...], desired: Desired) -> None:
-        """Note what was done to servers: added ones have the options of the desired text."""
+        """Note that added servers have the options of the desired configuration."""
         self._text = self._text.after(done, desired)
 
     def note_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
-        """Note that the worker `pid` was made from the desired text.
-
-        Returns what HAProxy does not run although it was reloaded for it, in words; empty when it does.
-        """
+        """Note that worker `pid` has loaded the desired configuration; return how it differs, empty if it does not."""
         self._text = text_of(desired, pid)
         if running is None:
             return "it does not answer on its runtime socket"
@@ -426,15 +407,15 @@ class Planner:
         return f"it still differs: {details}" if left else ""
 
     def _meanwhile(self, proven: Outcome, worker: WorkerState, now: float) -> Plan:
-        """Return the plan by the last known good blueprint while a candidate waits for its reload."""
+        """Return the plan by the last good revision while a candidate waits for its reload."""
         if worker.running is None:
             return Nothing()
         self._note_transitions(proven, worker.running, now)
-        plan = next_plan(self._situation(proven, worker, now, on_trial=False)).plan or Nothing()
+        plan = next_plan(self._inputs(proven, worker, now, on_trial=False)).plan or Nothing()
         self.transitions.note_plan(plan)
         return plan
 
-    def _situation(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
+    def _inputs(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
         transitions, (text, left) = self.transitions, self._left
         goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
         return PlannerInput(
@@ -447,9 +428,9 @@ class Planner:
                 departed=transitions.departed,
                 unchecked=transitions.unchecked,
                 refused=worker.refused,
-                looked_at=worker.looked_at,
-                answer_s=worker.answer_s,
-                unsettled=transitions.unsettled,
+                polled_at=worker.polled_at,
+                latency_s=worker.latency_s,
+                dirty=transitions.dirty,
             ),
             by_reload=worker.by_reload,
             on_trial=on_trial,

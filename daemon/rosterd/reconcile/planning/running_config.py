@@ -1,10 +1,8 @@
-"""What is known of the text that HAProxy runs.
+"""What is known of the configuration that a worker runs. Pure.
 
-Pure. HAProxy shows a digest of its text, and of its servers neither options nor order. What it was made from is known
-from what was done to it, and after a restart of the daemon from the texts on disk. Rules:
-
-- A text counts only while its digest is the one that HAProxy shows.
-- A server whose options are not known has those of the others, where all of a service have the same.
+HAProxy shows only a hash of its configuration, and neither the options nor the order of its servers. The rest is known
+from what the daemon has deployed, or after a restart from the files on disk, if one of them has that hash. A server
+whose options are unknown is assumed to have those of its service, if all others agree.
 """
 
 from __future__ import annotations
@@ -33,9 +31,9 @@ from rosterd.proxy.config_text.parser import read_contents, section_names
 
 @dataclass(frozen=True, slots=True)
 class RunningConfig:
-    """The text that the worker `pid` was made from, as far as it is known.
+    """The configuration of worker `pid`; `contents` is None while it is unknown.
 
-    `contents` is None while it is not. `options` are those that each server was made with, by the text or by a command.
+    `options` are those that each server was created with, by the file or by a command.
     """
 
     pid: int = 0
@@ -44,7 +42,7 @@ class RunningConfig:
     options: Mapping[ServerKey, Options] = field(default_factory=dict)
 
     def after(self, actions: Collection[Action], desired: Desired) -> RunningConfig:
-        """The same after these actions, by which servers came as the desired text has them."""
+        """Return the configuration after these actions; added servers have the desired options."""
         wanted = desired.contents.options if desired.contents else {}
         options: dict[ServerKey, Options | None] = {}
         hosts = dict(self.contents.hosts) if self.contents else {}
@@ -65,8 +63,8 @@ class RunningConfig:
             options=with_changes(self.options, known, options.keys() - known.keys()),
         )
 
-    def as_in(self, desired: Desired) -> RunningConfig:
-        """The same; with the very options of the desired text where they are equal, so that these are compared fast."""
+    def sharing_options_of(self, desired: Desired) -> RunningConfig:
+        """Share the desired map of options if it is equal, so that later diffs compare by identity."""
         if desired.contents is None or self.options is desired.contents.options:
             return self
         return replace(self, options=desired.contents.options) if self.options == desired.contents.options else self
@@ -87,14 +85,11 @@ def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: D
 
 
 def text_of(desired: Desired, pid: int) -> RunningConfig:
-    """What a worker runs that was made from the desired text."""
     return RunningConfig(pid, desired.contents, desired.text, desired.contents.options if desired.contents else {})
 
 
 @dataclass(frozen=True, slots=True)
 class _AllBut:
-    """Every name but these."""
-
     names: Container[str]
 
     def __contains__(self, name: object) -> bool:
@@ -102,10 +97,9 @@ class _AllBut:
 
 
 def text_on_disk(texts: Iterable[str | None], running: Running, template_servers: TemplateServers) -> RunningConfig:
-    """What HAProxy runs by the first of these texts that carries the digest which HAProxy shows.
+    """Return the first of these configurations that has the worker's config hash.
 
-    Each server of a service is a member's, unless it is one of the template's own. Texts with other services may have
-    the same digest: one with the services that HAProxy shows comes first.
+    Configurations with other services may share a hash, so one with the worker's services is preferred.
     """
     members = {service: _AllBut(names) for service, names in template_servers.items()}
     found: list[RunningConfig] = []
@@ -126,16 +120,17 @@ def _has_services_of(running: Running, contents: ParsedConfig) -> bool:
     return with_servers <= running.backends.keys() <= section_names(contents)
 
 
-def template_servers_of(desired: Desired, running: Running, *blueprints: ConfigRevision) -> TemplateServers:
-    """All servers that are the template's own, by these blueprints or in the desired text.
+def template_servers_of(desired: Desired, running: Running, *revisions: ConfigRevision) -> TemplateServers:
+    """Return the static servers by these revisions or in the desired configuration.
 
-    HAProxy may still run a service that no blueprint has any more. A section that the desired text has beside its
-    services is none: all lines of it are the template's.
+    HAProxy may still run a service that no revision has. A section that is not a service is left out: all of its
+    lines
+    belong to the template.
     """
     sections = section_names(desired.contents) if desired.contents else frozenset[str]()
     services = running.backends.keys() - (sections - {backend.service for backend in desired.backends})
     nothing: dict[str, dict[str, int | None]] = {service: {} for service in services}
-    found = nothing | template_servers_in(*blueprints)
+    found = nothing | template_servers_in(*revisions)
     for (service, name), number in (desired.contents.template_servers if desired.contents else {}).items():
         found.setdefault(service, {})[name] = number
     return found

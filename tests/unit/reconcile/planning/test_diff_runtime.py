@@ -170,8 +170,8 @@ def test_server_whose_first_check_is_late_is_added_again(idle: RunningServer, fi
     assert waits(plan) == [("web-1", FIRST_CHECK)]
     assert not is_settled(plan)
     # What HAProxy ran at 99.9 s does not show what has happened since.
-    assert actions(compare(desired(server(1)), found, replace(late, looked_at=99.9))) == []
-    assert actions(compare(desired(server(1)), found, replace(late, answer_s=5.0))) == []  # HAProxy answers slowly
+    assert actions(compare(desired(server(1)), found, replace(late, polled_at=99.9))) == []
+    assert actions(compare(desired(server(1)), found, replace(late, latency_s=5.0))) == []  # HAProxy answers slowly
 
 
 @pytest.mark.parametrize("up", [True, False])

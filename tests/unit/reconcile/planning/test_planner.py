@@ -215,9 +215,9 @@ def test_only_reloads_are_planned_while_the_runtime_api_fails() -> None:
     [
         (10.5, {}, False),
         (10.6, {}, True),
-        (10.6, {"looked_at": 10.5}, False),
-        (10.6, {"answer_s": 1.0}, False),
-        (14.6, {"answer_s": 1.0}, True),
+        (10.6, {"polled_at": 10.5}, False),
+        (10.6, {"latency_s": 1.0}, False),
+        (14.6, {"latency_s": 1.0}, True),
     ],
 )
 def test_first_check_is_late_after_its_spread_and_the_time_of_some_answers(

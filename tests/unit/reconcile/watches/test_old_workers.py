@@ -79,7 +79,7 @@ async def test_sessions_are_closed_when_the_time_of_their_service_is_over(master
     left = []
     with capture_logs() as logs:
         for master.now in (100.0, 129.9, 130.0, 160.0, 1000.0):
-            await workers.look()
+            await workers.poll()
             left.append(sorted(master.sessions.values()))
     assert left == [["live", "nodes", "shop"], ["live", "nodes", "shop"], ["live", "shop"], ["live"], ["live"]]
     assert [(line["pid"], line["service"], line["sessions"]) for line in logs] == [(900, "nodes", 1), (900, "shop", 1)]
@@ -88,9 +88,9 @@ async def test_sessions_are_closed_when_the_time_of_their_service_is_over(master
 async def test_sessions_of_other_old_workers_are_closed_while_one_worker_hangs(master: OldMaster) -> None:
     master.workers = master.workers.replace("900 worker 1", "899 worker 2 0d00h00m01s 2.6.12\n900 worker 1")
     workers = watching(master)
-    await workers.look()
+    await workers.poll()
     master.now += STOPS["nodes"]
-    await workers.look()
+    await workers.poll()
     assert sorted(master.sessions.values()) == ["live", "shop"]
 
 
@@ -98,13 +98,13 @@ async def test_time_counts_from_the_first_look_at_the_old_worker(master: OldMast
     """A worker that has ended is forgotten, because another one may get its process id."""
     old = master.workers
     workers = watching(master)
-    await workers.look()
+    await workers.poll()
     assert workers.since == {900: 100.0}
     master.workers = ""
-    await workers.look()
+    await workers.poll()
     assert workers.since == {}
     master.workers, master.now = old, 200.0
-    await workers.look()
+    await workers.poll()
     assert workers.since == {900: 200.0}
     assert len(master.sessions) == 3
 
@@ -112,9 +112,9 @@ async def test_time_counts_from_the_first_look_at_the_old_worker(master: OldMast
 async def test_thousands_of_sessions_are_closed_in_several_lines(master: OldMaster) -> None:
     master.sessions = {f"{number:#x}": "nodes" for number in range(1, 2 * MAX_COMMANDS + 2)}
     workers = watching(master)
-    await workers.look()
+    await workers.poll()
     master.now += STOPS["nodes"]
-    await workers.look()
+    await workers.poll()
     assert master.sessions == {}
     lines = [len(re.findall("shutdown", line)) for line in master.questions if "shutdown" in line]
     assert lines == [MAX_COMMANDS, MAX_COMMANDS, 1]
@@ -124,9 +124,9 @@ async def test_list_of_sessions_is_read_only_if_one_has_to_end(master: OldMaster
     """The list may be long: a worker may serve thousands of sessions that have more time."""
     master.sessions = {"0x3": "live"}
     workers = watching(master)
-    await workers.look()
+    await workers.poll()
     master.now += 1000.0
-    await workers.look()
+    await workers.poll()
     assert not any("show sess" in line for line in master.questions)
 
 
@@ -145,7 +145,7 @@ async def test_master_is_asked_only_while_a_worker_may_be_old(master: OldMaster)
         (None, ""),
     ):
         master.questions.clear()
-        await workers.look_if_needed()
+        await workers.poll_if_needed()
         asked.append("show proc" in master.questions)
     assert asked == [True, True, False, True, True, True, False, True]
 
@@ -154,8 +154,8 @@ async def test_times_of_old_workers_are_kept_while_the_master_does_not_answer(
     tmp_path: Path, master: OldMaster
 ) -> None:
     workers = watching(master)
-    await workers.look()
+    await workers.poll()
     master.path.rename(tmp_path / "gone")
     with pytest.raises(ProxyUnreachable):
-        await workers.look()
+        await workers.poll()
     assert workers.since == {900: 100.0}
