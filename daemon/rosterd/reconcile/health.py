@@ -311,6 +311,12 @@ late more often than that, the template or the machine is the cause.
 """
 
 
+def _max_additions_anew(desired: Desired, service: str) -> int:
+    """Try harder in a large backend: skipped checks are common there, and giving up costs a stretched interval."""
+    factor = next(each.check_interval_factor for each in desired.backends if each.service == service)
+    return MAX_ADDITIONS_ANEW * factor.bit_length()
+
+
 class Transitions:
     """Since when each server is being added or removed. The planner is the owner."""
 
@@ -336,7 +342,7 @@ class Transitions:
             if wanted is None:
                 serves = server.weight > 0 and server.state is AdminState.READY
                 departed[key] = now if serves else self.departed.get(key, now)
-            if awaits_check(server) and self._added_anew[key] < MAX_ADDITIONS_ANEW:
+            if awaits_check(server) and self._added_anew[key] < _max_additions_anew(desired, key[0]):
                 unchecked[key] = self.unchecked.get(key, now)
         self.departed, self.unchecked = departed, unchecked
         if self._added_anew:

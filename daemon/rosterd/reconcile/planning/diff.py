@@ -18,6 +18,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -54,7 +55,7 @@ from rosterd.reconcile.health import DirtySet
 
 FIRST_CHECK = "its first check"
 REPLACEMENT = "another server to take its traffic"
-EARLIER_ADDITIONS = "the additions before it"
+NEXT_STEP = "the next step"
 
 MAX_SLICED_SHARE = 0.1
 """New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
@@ -96,7 +97,7 @@ class PlanningContext:
 
 
 def max_additions(servers: int) -> int:
-    """Return how many servers one step adds to a backend of `servers`, in about 0.2 s.
+    """Return how many servers one step adds to a backend of `servers`: about 0.2 s of work.
 
     Every command searches HAProxy's list of servers: 700 fit in an empty backend, 350 beside 1,000, 63 beside 10,000.
     """
@@ -119,6 +120,7 @@ class RuntimeStep:
         self.actions: list[Action] = []
         self.waits: list[Wait] = []
         self.reasons = list(reasons)
+        self._added_again = Counter[str]()
         self._is_other_text = bool(reasons)
         self._desired = desired
         self._running = running
@@ -171,7 +173,7 @@ class RuntimeStep:
             return
         for server in new[:limit]:
             self._add(backend.service, server)
-        self.waits += (Wait(backend.service, server.name, EARLIER_ADDITIONS) for server in new[limit:])
+        self.waits += (Wait(backend.service, server.name, NEXT_STEP) for server in new[limit:])
 
     def _add(self, service: str, server: Server) -> None:
         addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
@@ -226,7 +228,7 @@ class RuntimeStep:
         name = server.name
         if (weight == 0 or found.is_untried) and _takes_traffic(server) and not found.checked:
             self.waits.append(Wait(service, name, FIRST_CHECK))
-            if self._is_put_off((service, name)):
+            if self._is_put_off((service, name)) and self._may_add_again(service):
                 self._take_out(service, name, weight)
                 self._act(RemoveServer(service, name))
                 return
@@ -252,6 +254,11 @@ class RuntimeStep:
         since = self._context.unchecked.get(key)
         late_s = self._context.check_s + min(BUSY_FACTOR * self._context.latency_s, MAX_BUSY_S)
         return since is not None and min(self._context.now, self._context.polled_at) >= since + late_s
+
+    def _may_add_again(self, service: str) -> bool:
+        """Count a retry against the step's limit: a long batch holds up drains, and may outlast its timeout."""
+        self._added_again[service] += 1
+        return self._added_again[service] <= max_additions(len(self._running.backends[service]))
 
     # --- servers to remove -----------------------------------------------------------------------------------------
 
@@ -356,9 +363,7 @@ def compare(
 def is_settled(plan: Plan) -> bool:
     """Return whether HAProxy runs what is desired, apart from servers that still drain."""
     if isinstance(plan, Runtime):
-        return not plan.actions and all(
-            wait.what not in (FIRST_CHECK, REPLACEMENT, EARLIER_ADDITIONS) for wait in plan.waits
-        )
+        return not plan.actions and all(wait.what not in (FIRST_CHECK, REPLACEMENT, NEXT_STEP) for wait in plan.waits)
     return isinstance(plan, Nothing)
 
 

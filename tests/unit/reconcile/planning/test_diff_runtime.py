@@ -35,8 +35,8 @@ from rosterd.model import (
 )
 from rosterd.model.running import CheckFailure
 from rosterd.reconcile.planning.diff import (
-    EARLIER_ADDITIONS,
     FIRST_CHECK,
+    NEXT_STEP,
     REPLACEMENT,
     PlanningContext,
     acts,
@@ -232,8 +232,16 @@ def test_many_joins_beside_far_more_servers_are_added_in_slices_after_the_drains
     drain, *additions = actions(plan)
     assert drain == SetWeight("nodes", "web-1", 0)
     assert [each.name for each in additions] == [each.name for each in everyone[3_000 : 3_000 + limit]]
-    assert sum(what == EARLIER_ADDITIONS for _, what in waits(plan)) == 300 - limit
+    assert sum(what == NEXT_STEP for _, what in waits(plan)) == 300 - limit
     assert isinstance(compare(desired(*everyone[3_000:]), worker, PlanningContext()), Reload)
+
+
+def test_many_servers_whose_first_check_was_skipped_are_retried_in_slices() -> None:
+    wanted = [replace(server(1), name=f"web-{number}", id=number) for number in range(1, 1_001)]
+    context = PlanningContext(9.0, unchecked={("nodes", each.name): 1.0 for each in wanted}, check_s=0.01)
+    plan = compare(desired(*wanted), running(*(shown(each, weight=0, checked=False) for each in wanted)), context)
+    assert sum(isinstance(each, RemoveServer) for each in actions(plan)) == max_additions(1_000)
+    assert [what for _, what in waits(plan)] == [FIRST_CHECK] * 1_000
 
 
 # --- changing ---------------------------------------------------------------------------------------------------

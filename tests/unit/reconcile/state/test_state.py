@@ -396,22 +396,23 @@ def test_only_a_first_check_that_has_not_begun_is_awaited(shown: dict[str, objec
     assert (transitions.departed, transitions.unchecked) == ({}, {})
 
 
-def test_server_with_a_late_first_check_is_added_again_a_few_times_only() -> None:
+@pytest.mark.parametrize(("factor", "times"), [(1, MAX_ADDITIONS_ANEW), (32, 30)])
+def test_server_with_a_late_first_check_is_added_again_a_few_times_only(factor: int, times: int) -> None:
     """A check that is late more often is late because of the template or the machine, so the daemon waits for it."""
     key = ("nodes", "web")
     anew = Runtime((SetState(*key, AdminState.MAINT), RemoveServer(*key)), ())
     idle = RunningServer("web", 1, IPv4Address("10.0.0.1"), 80, 0, AdminState.READY, up=True, checked=False)
     transitions = Transitions()
-    for pid, is_awaited in (*[(1, True)] * MAX_ADDITIONS_ANEW, (1, False), (2, True)):
+    for pid, is_awaited in (*[(1, True)] * times, (1, False), (2, True)):
         running = Running("2.6.12", pid, "digest", {"nodes": {"web": idle}}, {})
-        transitions.note(server_line("web"), running, 3.0)
+        transitions.note(server_line("web", factor), running, 3.0)
         assert transitions.unchecked == ({key: 3.0} if is_awaited else {})
         transitions.note_plan(anew)
         running = Running("2.6.12", pid, "digest", {}, {})
         transitions.note(server_line("web"), running, 4.0)
 
 
-def server_line(name: str) -> Desired:
+def server_line(name: str, factor: int = 1) -> Desired:
     """Return a desired state of one server."""
     server = Server(name, 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY)
-    return Desired("digest", (Backend("nodes", (server,)),), "")
+    return Desired("digest", (Backend("nodes", (server,)).with_factor(factor),), "")
