@@ -60,7 +60,7 @@ def balancers() -> Json:
         {"servers_digest": "b7e4", "answers": True, **state},
         {"servers_digest": None, "answers": False, **dict.fromkeys(state)},
     ]
-    text = "lb-2 serves other servers of web than lb-1, for 12 s"
+    text = "lb-2 differs from lb-1 in the servers of web, for 12 s"
     return {
         "agree": False,
         "differences": [{"balancers": ["lb-2"], "text": text, "for_s": 12.0}],

@@ -1,7 +1,8 @@
-"""All balancers at a glance: what each serves, and how they differ. Pure.
+"""`/v1/balancers`: what each balancer serves, and how they differ.
 
-Balancers that see the same members serve the same servers, apart from the moment that gossip takes. A difference that
-lasts has a cause: a split network, other settings or another template, a server that was changed by hand.
+Balancers that see the same members have the same servers once gossip has converged. A lasting difference has
+another
+cause: a network partition, other settings or another template, or a manual override.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from rosterd.model.member import BalancerState
 from rosterd.reconcile.report import Report
 
 LASTS_S = 5.0
-"""From this age on a difference has another cause than the moment that gossip takes."""
+"""A difference of this age is not explained by gossip delay."""
 
 MAX_SERVICES = 5
 """Maximum number of services that a sentence names."""
@@ -25,7 +26,7 @@ MAX_SERVICES = 5
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """A balancer that was asked for its state; `state` is None if it did not answer."""
+    """`state` is None if the balancer did not respond."""
 
     name: str
     address: Address
@@ -42,7 +43,6 @@ class _Group:
 
 
 def own_state(report: Report) -> BalancerState:
-    """Return what this balancer says of itself."""
     runs = report.runs if report.running else None
     return BalancerState(
         version=report.version,
@@ -63,7 +63,7 @@ def alive_balancers(report: Report) -> Mapping[str, Address]:
 
 
 def balancers_answer(report: Report, states: Mapping[str, BalancerState]) -> schema.Balancers:
-    """Return the answer of `/v1/balancers`; `states` are the answers of the balancers, by their Serf names."""
+    """`states` are the balancers' responses, by Serf name."""
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
     found += _lost(report)
     differences = [*_differences(found)]
@@ -99,22 +99,22 @@ def _row(balancer: _Asked, *, is_self: bool) -> schema.Balancer:
 
 
 def lasting(answer: schema.Balancers) -> list[str]:
-    """Return the differences between servers that have lasted for longer than gossip takes, in words."""
+    """Return the differences that have lasted longer than gossip takes."""
     return [each["text"] for each in answer["differences"] if each["for_s"] is not None and each["for_s"] >= LASTS_S]
 
 
 def _differences(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
-    """Yield each group that serves other servers than most, and each balancer of which that is not known."""
+    """Yield each group that differs from the largest one, and each balancer whose servers are unknown."""
     groups: dict[str, _Group] = {}
     for each in balancers:
         if each.is_lost:
-            yield _unknown(each, "has failed: its Serf agent does not answer, and its HAProxy may still serve")
+            yield _unknown(each, "has failed: its Serf agent is unreachable, and its HAProxy may still serve")
         elif each.state is None:
-            yield _unknown(each, "does not answer: its rosterd does not run, or cannot reach its agent")
+            yield _unknown(each, "is unreachable: its rosterd is not running, or cannot reach its agent")
         elif each.state.servers_digest:
             groups.setdefault(each.state.servers_digest, _Group(each.state, [])).names.append(each.name)
         else:
-            yield _unknown(each, "does not know what it serves: its HAProxy does not answer")
+            yield _unknown(each, "has unknown servers: its HAProxy is unreachable")
     by_size = sorted(groups.values(), key=lambda group: len(group.names), reverse=True)
     for group in by_size[1:]:
         yield _difference(group, by_size[0])
@@ -129,13 +129,12 @@ def _difference(group: _Group, most: _Group) -> schema.Difference:
     known = (name for name in one.digests.keys() | other.digests.keys() if one.covers(name) and other.covers(name))
     services = sorted(name for name in known if one.digests.get(name) != other.digests.get(name))
     for_s = min(one.serving_for_s, other.serving_for_s)
-    verb = "serves" if len(group.names) == 1 else "serve"
-    what = f"other servers of {_listed(services)}" if services else "other servers"
-    text = f"{_listed(group.names)} {verb} {what} than {_listed(most.names)}, for {duration(for_s)}"
+    verb = "differs" if len(group.names) == 1 else "differ"
+    what = f"the servers of {_listed(services)}" if services else "the servers"
+    text = f"{_listed(group.names)} {verb} from {_listed(most.names)} in {what}, for {duration(for_s)}"
     return {"balancers": group.names, "text": text, "for_s": for_s}
 
 
 def _listed(names: Sequence[str]) -> str:
-    """Return some names as one phrase, with the number of those that are left out."""
     shown = [*names[:MAX_SERVICES], *([f"{len(names) - MAX_SERVICES} more"] if len(names) > MAX_SERVICES else [])]
     return shown[0] if len(shown) == 1 else f"{', '.join(shown[:-1])} and {shown[-1]}"

@@ -63,7 +63,9 @@ _SENTENCES = {
 
 _NOUNS = {"proxy": "HAProxy", "daemon": "rosterd", "guard": "isolation guard", "visitors": "admin connections"}
 
-_BOOKKEEPING = frozenset({"config_file.updated", "member.reaped", "agent.waiting", "proxy.waiting", "server.released"})
+_BOOKKEEPING = frozenset(
+    {"config_file.updated", "member.reaped", "agent.waiting", "proxy.waiting", "server.released", "loop.lagged"}
+)
 
 _SERVER_PROBLEMS = ("server.down", "server.kept", "server.ejected", "server.damped", "member.failed", "member.unseen")
 _RESOLVES = {

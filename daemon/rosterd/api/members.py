@@ -1,4 +1,8 @@
-"""The member table as JSON, written and read back."""
+"""The member table as JSON: written for `/v1/members`, and read back for `rosterd render --members`.
+
+Reading also accepts `serf members -format=json`. Members from a file pass the same validation as those from
+gossip.
+"""
 
 from __future__ import annotations
 
@@ -31,22 +35,20 @@ _CHANGING_JSON = "".join(
 """A format string for them: `json.dumps` for each member would take several times as long."""
 
 Kept: TypeAlias = MutableMapping[str, tuple[Entry, str]]
-"""The other fields in earlier answers, as JSON without the last brace, by the member's name."""
+"""Cache of each member's stable fields, as JSON without the closing brace."""
 
 
 def page_of(overview: Overview, selection: Selection) -> Cut:
-    """Return the selected members."""
     names = overview.members.get((selection.service, selection.state), ())
     return cut({"": names}, selection.limit, ("", selection.after) if selection.after else None)
 
 
 def page_answer(page: Cut) -> schema.Page:
-    """Return how many members there are, and where the next page begins."""
     return {"total": page.total, "next": None if page.last is None else page.last[1]}
 
 
 def text_of(entry: Entry, report: Report, kept: Kept) -> str:
-    """Return a member as JSON; `kept` has the fields that stay, as they were in earlier answers."""
+    """Return a member as JSON, using and filling the cache `kept`."""
     before = kept.get(entry.name)
     if before is None or before[0] is not entry:
         fields = {name: value for name, value in _member(entry, report).items() if name not in CHANGING}
@@ -86,9 +88,7 @@ def _member(entry: Entry, report: Report) -> schema.Member:
     return shown
 
 
-# Reads members from the JSON of `rosterd members --json` or `serf members -format=json`.
-#
-# They pass through the same parser as members from the network.
+# --- reading ----------------------------------------------------------------------------------------------------
 
 FORMAT = 1
 """The value of the field `format`; a file without the field has this one."""

@@ -13,7 +13,6 @@ if TYPE_CHECKING:  # the command line shows the result, and loads little
 
 
 def states_answer(outcomes: Iterable[NodeResult], state: AdminState) -> schema.States:
-    """Return the result for each node as JSON."""
     return {"state": state.value, "nodes": [_node(outcome) for outcome in outcomes]}
 
 

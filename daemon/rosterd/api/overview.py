@@ -1,4 +1,9 @@
-"""Members and servers indexed by state, and the pages that a request selects from them."""
+"""Members and servers indexed by state, and pagination over these indexes.
+
+Rows are ordered by name and a page starts after a name, so a row that stays is on exactly one page, whichever
+others
+come and go between two requests.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +40,6 @@ class NameIndex:
     """
 
     def __init__(self, labels_of: Callable[..., Labels], versions: Iterator[int]) -> None:
-        """Start without names."""
         self.names: Names = {}
         self.version = next(versions)
         """This number differs whenever a value in one of the mappings has changed."""
@@ -44,9 +48,9 @@ class NameIndex:
         self._sources: tuple[Mapping[str, Any], ...] = ()
 
     def follow(self, *sources: Mapping[str, Any]) -> Iterator[None]:
-        """Take the newest mappings, in steps: among thousands of names, the first time takes long.
+        """Update the index incrementally. Yields often, because the first pass over thousands of names is slow.
 
-        The index changes after the last step alone. So it may be followed twice at a time, and either may be given up.
+        The result is committed in the last step, so two updates may overlap and either may be abandoned.
         """
         before, names, version = self._sources or tuple({} for _ in sources), dict(self.names), self.version
         gone: dict[Hashable, set[str]] = {}
@@ -72,10 +76,10 @@ class NameIndex:
 
 
 ALL: Final = ""
-"""The label of all members of a service, or in a state; and of all servers that are wanted."""
+"""The label of all members of a service or in a state, and of all desired servers."""
 
 QUARANTINED: Final = "quarantined"
-"""The state of members that do not parse, whatever their status."""
+"""The state of invalid members, whatever their Serf status."""
 
 UNMATCHED: Final = "unmatched"
 """The state of members that are alive and match no service; balancers and registrars are not meant to."""
@@ -88,10 +92,10 @@ UNHEALTHY: Final = "unhealthy"
 
 HEALTHY: Final = "healthy"
 PASSING: Final = "passing"
-"""The label of servers in HAProxy whose health check passes, the template's own included."""
+"""The label of servers in HAProxy whose health check passes, static ones included."""
 
 SERVING: Final = "serving"
-"""The label of servers in HAProxy that take new requests, the template's own included."""
+"""The label of servers in HAProxy that take new requests, static ones included."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,42 +115,40 @@ class Overview:
 
     @property
     def backends(self) -> tuple[Backend, ...]:
-        """The wanted servers of each service; nothing before the first decision."""
+        """The desired servers of each service; empty before the first decision."""
         return self.report.decided.backends
 
     @property
     def serving(self) -> Mapping[str, int]:
-        """The number of servers of each service that take new requests; empty while HAProxy does not answer."""
+        """The number of servers of each service that take new requests; empty while HAProxy is unreachable."""
         if self.report.running is None:
             return {}
         return {service.name: len(self.servers_in(service.name, SERVING)) for service in self.report.services}
 
     def servers_in(self, service: str, label: str | AdminState) -> Sequence[str]:
-        """Return the servers of a service that have a label, in order."""
         return self.servers.get(service, {}).get(label, ())
 
 
 def overview_of(report: Report) -> Overview:
-    """Return the overview of one report, for which all members and servers are looked at."""
+    """Build an overview from scratch."""
     follower = Follower()
     deque(follower.follow(report), maxlen=0)
     return follower.overview
 
 
 class Follower:
-    """Makes the overview of each next report from the last one."""
+    """Builds each report's overview incrementally from the previous one."""
 
     overview: Overview
 
     def __init__(self) -> None:
-        """Start without a report."""
         self._versions = count()
         self._members = _members_by(self._versions, ())
         self._services: tuple[ServiceSettings, ...] = ()
         self._servers: dict[str, NameIndex] = {}
 
     def follow(self, report: Report) -> Iterator[None]:
-        """Make the overview of a report, in steps; it is there after the last one."""
+        """Update `overview`, yielding between steps."""
         if report.services != self._services:
             self._services, self._members = report.services, _members_by(self._versions, report.services)
         members = self._members
@@ -191,7 +193,7 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
 
 @lru_cache(maxsize=1024)
 def _member_labels(services: tuple[str, ...], *states: str) -> Labels:
-    """Return the labels for one of the few combinations that thousands of members have; empty states are none."""
+    """Cached, because thousands of members share a few combinations."""
     return frozenset((service, state) for service in (ALL, *(services or (None,))) for state in (ALL, *states))
 
 
@@ -212,7 +214,7 @@ def _labels(
     is_up: bool | None,  # noqa: FBT001  as in a row
     seen: tuple[AdminState, AdminState, bool, bool] | None,
 ) -> Labels:
-    """Return the labels for one of the few combinations that thousands of servers have."""
+    """Cached, because thousands of servers share a few combinations."""
     by_agent, by_tracked, passes, serves = seen or (AdminState.READY, AdminState.READY, False, False)
     found: set[str | AdminState] = {label for label, has in ((PASSING, passes), (SERVING, serves)) if has}
     if wanted is not None:
@@ -223,13 +225,9 @@ def _labels(
     return frozenset(found)
 
 
-# Pages: which rows of a table a request selects, by the parameters `limit`, `after`, `service` and `state`.
-#
-# Rows are ordered by name, and a page begins after a name. So a row that stays is on exactly one page, whichever others
-# come and go between two requests.
+# --- pagination -------------------------------------------------------------------------------------------------
 
 MAX_LIMIT: Final = 20_000
-"""Maximum value of the parameter `limit`."""
 
 MAX_SHOWN: Final = 100
 """Maximum number of characters of a wrong value that the error repeats."""
@@ -255,7 +253,7 @@ EVERYTHING: Final = Selection()
 
 
 def selection_of(query: Mapping[str, str], states: Collection[str], services: Collection[str]) -> Selection:
-    """Return the selection of a request. Raises WrongParameter."""
+    """Parse a request's query. Raises WrongParameter."""
     limit = query.get("limit")
     if limit is not None and not (_LIMIT.fullmatch(limit) and 1 <= int(limit) <= MAX_LIMIT):
         raise WrongParameter(f"limit: should be a number from 1 to {MAX_LIMIT}, and is {limit[:MAX_SHOWN]!a}")

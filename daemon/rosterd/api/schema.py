@@ -21,11 +21,11 @@ class Reachability(TypedDict):
     """What the daemon knows of the connection to the agent or to HAProxy."""
 
     reachable: bool
-    """True if it answers."""
+    """True if it is reachable."""
     state_age_s: Annotated[float, VOLATILE]
     """Seconds since `reachable` last changed."""
     error: str
-    """Why it does not answer; empty while it does."""
+    """Why it is unreachable; empty while it is reachable."""
 
 
 class OldSession(TypedDict):
@@ -49,15 +49,15 @@ class OldWorker(TypedDict):
     old_for_s: Annotated[float, VOLATILE]
     """Seconds since the daemon first saw it as an old worker."""
     connections: Annotated[int | None, VOLATILE]
-    """Client connections that are open, idle ones included; null if the worker does not answer."""
+    """Client connections that are open, idle ones included; null if the worker does not respond."""
     sessions: Annotated[int | None, VOLATILE]
-    """Requests and connections of TCP services in progress; null if the worker does not answer."""
+    """Requests and connections of TCP services in progress; null if the worker does not respond."""
     oldest_sessions: Annotated[list[OldSession], VOLATILE]
     """At most 10 of them, the oldest first."""
 
 
 class Proxy(Reachability):
-    """HAProxy. A value that is not known while HAProxy does not answer is null."""
+    """HAProxy. A value that is not known while HAProxy is unreachable is null."""
 
     version: str | None
     """Version of HAProxy."""
@@ -71,7 +71,7 @@ class Proxy(Reachability):
     """True if its counters, such as `errors` of servers, outlive a reload; if false, they begin at zero after each."""
     old_workers: list[OldWorker] | None
     """Workers that were replaced by a reload and still finish their connections, the oldest first; null if the master
-    does not answer."""
+    is unreachable."""
 
 
 class Balancer(TypedDict):
@@ -82,15 +82,15 @@ class Balancer(TypedDict):
     address: str
     """Address of its agent."""
     is_self: bool
-    """True for the balancer that answers this request."""
+    """True for the balancer that serves this request."""
     answers: bool
-    """True if its daemon has answered; if not, the fields below are null."""
+    """True if its daemon has responded; if not, the fields below are null."""
     ready: bool | None
     """True if it is ready to take requests, see /readyz."""
     version: str | None
     """Version of rosterd."""
     haproxy: str | None
-    """Version of HAProxy; null while that does not answer."""
+    """Version of HAProxy; null while that is unreachable."""
     members: int | None
     """Number of members that are alive, as it sees them."""
     servers_digest: str | None
@@ -103,7 +103,7 @@ class Difference(TypedDict):
     """A difference between balancers."""
 
     balancers: list[str]
-    """Serf names of the balancers that differ from the largest group of equal ones, or of one that does not answer."""
+    """Serf names of the balancers that differ from the largest group of equal ones, or of one that is unreachable."""
     text: str
     """The difference in words."""
     for_s: Annotated[float | None, VOLATILE]
@@ -114,7 +114,7 @@ class Balancers(TypedDict):
     """All balancers of the cluster: members with the tag role=balancer that are alive or have failed."""
 
     agree: bool
-    """True if all of them answer and serve the same servers."""
+    """True if all of them respond and serve the same servers."""
     differences: list[Difference]
     """How they differ; empty if they agree."""
     balancers: list[Balancer]
@@ -192,14 +192,14 @@ class Damped(TypedDict):
 
 
 class Quarantined(TypedDict):
-    """A member that does not parse."""
+    """A member with an invalid name, address or tag."""
 
     name: str
     """Name of the member, with unprintable characters escaped."""
     address: str | None
-    """Address of the member; null if it does not parse."""
+    """Address of the member; null if it is invalid."""
     reason: str
-    """The field that does not parse, and why."""
+    """The invalid field, and why."""
 
 
 class StrayState(TypedDict):
@@ -208,7 +208,7 @@ class StrayState(TypedDict):
     name: str
     """Serf name of the member."""
     node: str
-    """Name for people: the tag `node`, or else the Serf name."""
+    """Display name: the tag `node`, or else the Serf name."""
     tags: list[str]
     """The tags that have no effect, such as `state.shop=drain`."""
 
@@ -219,7 +219,7 @@ class UnmatchedMember(TypedDict):
     name: str
     """Serf name of the member."""
     node: str
-    """Name for people: the tag `node`, or else the Serf name."""
+    """Display name: the tag `node`, or else the Serf name."""
     address: str
     """Address of the member."""
     tags: dict[str, str]
@@ -258,7 +258,7 @@ class Explanation(TypedDict):
     node: str
     """Name that was asked for."""
     what_if: str
-    """Setting and value that the answer assumes, such as `policy.hold_s=10`; empty for the settings in force."""
+    """Setting and value that the response assumes, such as `policy.hold_s=10`; empty for the current settings."""
     name: str | None
     """Serf name of the node; null if no member has the name."""
     reaches: list[str]
@@ -277,7 +277,7 @@ class File(TypedDict):
     """The configuration file that HAProxy starts from."""
 
     in_sync: bool
-    """True if the file has the wanted configuration; otherwise rosterd is about to write it."""
+    """True if the file has the desired configuration; otherwise rosterd is about to write it."""
 
 
 class Generation(TypedDict):
@@ -292,10 +292,10 @@ class Generation(TypedDict):
 
 
 class Generations(TypedDict):
-    """Digests of what is wanted, in the file, and running; they are equal when nothing is left to do."""
+    """Digests of the desired state, the file and the running HAProxy; they are equal when nothing is left to do."""
 
     desired: Generation | None
-    """What is wanted; null before the first decision."""
+    """The desired state; null before the first decision."""
     file: Generation | None
     """What the configuration file says; null while that is not known."""
     running: Generation | None
@@ -306,9 +306,9 @@ class Blueprint(TypedDict):
     """The settings and the template."""
 
     structure: str
-    """Digest of the settings and the template in force; empty before the first decision."""
+    """Digest of the applied settings and template; empty before the first decision."""
     error: str
-    """Why the newest edit is not in force; empty if it is."""
+    """Why the newest edit is not applied; empty if it is."""
 
 
 class LastReload(TypedDict):
@@ -319,7 +319,7 @@ class LastReload(TypedDict):
     reasons: list[str]
     """Reasons for the reload."""
     error: str
-    """Why the reload failed; empty if HAProxy was seen to run the new text."""
+    """Why the reload failed; empty if HAProxy was seen to run the new configuration."""
 
 
 class Refused(TypedDict):
@@ -328,30 +328,30 @@ class Refused(TypedDict):
     commands: list[str]
     """The commands, one per line."""
     error: str
-    """HAProxy's answer."""
+    """HAProxy's response."""
 
 
 class Alive(TypedDict):
     """The daemon is alive."""
 
     alive: Literal[True]
-    """True in every answer."""
+    """True in every response."""
 
 
 class Ready(TypedDict):
     """Whether the balancer is ready."""
 
     ready: bool
-    """True if a complete state is in force, the member table is not stale, and HAProxy answers; with `service`, only if
-    that service also has a server that serves."""
+    """True if a complete state is applied, the member table is not stale, and HAProxy is reachable; with `service`,
+    only if that service also has a server that serves."""
     reasons: list[str]
     """Why the balancer is not ready; empty if it is."""
     not_serving: list[str]
-    """Services without a server that serves, whatever service was asked for; empty while HAProxy does not answer."""
+    """Services without a server that serves, whatever service was asked for; empty while HAProxy is unreachable."""
 
 
 class Page(TypedDict):
-    """Which part of the rows an answer has."""
+    """Which part of the rows a response has."""
 
     total: int
     """Number of rows that the request selects, on this page and all others."""
@@ -365,7 +365,7 @@ class Member(TypedDict):
     name: str
     """Serf name of the member, with unprintable characters escaped."""
     node: str
-    """Name for people: the tag `node`, or else the Serf name."""
+    """Display name: the tag `node`, or else the Serf name."""
     address: str | None
     """Address of the member; null if it is not known, because the member is quarantined or was inherited from
     HAProxy."""
@@ -379,9 +379,9 @@ class Member(TypedDict):
     """Points for flap damping: 1 for each departure, 0.05 for another change of weight or state; they halve every
     `policy.flap_half_life_s`."""
     quarantined: str
-    """Why the member does not parse; empty if it does."""
+    """Why the member is quarantined; empty if it is valid."""
     tags: dict[str, str]
-    """All tags; empty for a member that does not parse."""
+    """All tags; empty for a quarantined member."""
 
 
 class Members(TypedDict):
@@ -399,7 +399,7 @@ class NodeState(TypedDict):
     """Result for one node."""
 
     node: str
-    """Name for people: the tag `node`, or else the Serf name."""
+    """Display name: the tag `node`, or else the Serf name."""
     name: str
     """Serf name of the node."""
     services: list[str]
@@ -436,10 +436,10 @@ Wait.__doc__ = "What the next action on a server waits for."
 
 
 class Line(TypedDict):
-    """A line of the configuration that differs between the text that HAProxy runs and the text that is wanted."""
+    """A line that differs between the running and the desired configuration."""
 
     change: Literal["added", "removed"]
-    """`added` if only the wanted text has the line, `removed` if only the running text has it."""
+    """`added` if only the desired configuration has the line, `removed` if only the running one has it."""
     section: str
     """Section that contains the line, such as `backend shop`."""
     line: str
@@ -447,7 +447,7 @@ class Line(TypedDict):
 
 
 class Plan(TypedDict):
-    """The next step towards what is wanted."""
+    """The next step towards the desired state."""
 
     action: Literal["nothing", "runtime", "reload", "unknown"]
     """Kind of the step; `unknown` while HAProxy has not been seen."""
@@ -463,16 +463,16 @@ class Plan(TypedDict):
     """Number of lines that differ."""
     left: list[Reason]
     """Differences that the plan does not remove: text with `reload.on_text = "warn"`, servers that the template leaves
-    out, and what a reload with this very text has not changed."""
+    out, and what a reload with this configuration has not changed."""
 
 
 class DryRun(Plan):
     """What the present files would change."""
 
     refused: str
-    """Why HAProxy rejects the text, by `haproxy -c`; empty if HAProxy accepts it, or if no reload is due."""
+    """Why HAProxy rejects the configuration, by `haproxy -c`; empty if HAProxy accepts it, or if no reload is due."""
     diff: list[str]
-    """Unified diff from the text that HAProxy runs to the wanted one; empty while the former is not known."""
+    """Unified diff from the running configuration to the desired one; empty while the former is not known."""
     certificates: list[str]
     """Files of certificates for HTTPS that differ from what HAProxy has, each behind `add`, `replace` or `remove`."""
 
@@ -492,7 +492,7 @@ class Traffic(TypedDict):
 
 
 class Server(Traffic):
-    """A server that is wanted."""
+    """A server in the desired state."""
 
     name: str
     """Name of the server: the member's Serf name."""
@@ -517,7 +517,7 @@ class Server(Traffic):
     """Why the server is kept although its member is not alive, or its tag drains it; empty if neither holds."""
     kept_for_s: Annotated[float | None, VOLATILE]
     """Seconds until a kept server is removed if nothing changes; null if no time ends that, but another server that
-    answers, or the end of the isolation guard."""
+    is healthy, or the end of the isolation guard."""
     manual_state: Literal["drain", "maint"] | None
     """State that an operator has set on HAProxy itself; null for none."""
     out_by_agent: Literal["drain", "maint"] | None
@@ -544,7 +544,7 @@ class Leaving(TypedDict):
 
 
 class TemplateServer(Traffic):
-    """A server of the template's own in a service's section: HAProxy checks its health, rosterd never removes it."""
+    """A static server, from `static_servers` or the template. HAProxy checks it; membership never removes it."""
 
     name: str
     """Name of the server."""
@@ -612,7 +612,7 @@ class Routing(TypedDict):
 
 
 class ServerStates(TypedDict):
-    """Number of the wanted servers of a service in each state, whichever of them the answer lists."""
+    """Number of the discovered servers of a service in each state, whichever of them the response lists."""
 
     up: int
     """Servers that are up and take requests."""
@@ -635,7 +635,7 @@ class Service(Traffic):
     """Which clients reach the service, and which members serve it; null while the service is only in an edit that
     HAProxy has not been proven to run yet."""
     serving: int | None
-    """Number of servers that take new requests, the template's own included; null while HAProxy does not answer."""
+    """Number of servers that take new requests, static ones included; null while HAProxy is unreachable."""
     min_servers: int
     """Number of servers that should take requests: `services.min_servers`, at least 1 unless it is a canary."""
     check_interval_s: float | None
@@ -645,7 +645,7 @@ class Service(Traffic):
     """Factor of `check.interval_s` and `check.down_interval_s` by which the checks stay within
     `proxy.max_checks_per_s`: 1, 2, 4 and so on."""
     states: ServerStates
-    """Number of servers that are wanted, by state."""
+    """Number of discovered servers, by state."""
     zone: Zone | None
     """The zone that the service prefers; null without `services.prefer`, or if the balancer's agent lacks that tag."""
     ejected: list[Ejected]
@@ -655,18 +655,18 @@ class Service(Traffic):
     waiting: Annotated[int, VOLATILE]
     """Number of requests that wait for a server (`services.wait_for_server_s`)."""
     servers: list[Server]
-    """Servers that are wanted, ordered by name; only those that the request selects."""
+    """Discovered servers, ordered by name; only those that the request selects."""
     leaving: list[Leaving]
     """Servers that are being removed."""
     template_servers: list[TemplateServer]
-    """Servers of the template's own, as HAProxy runs them; empty while HAProxy does not answer."""
+    """Static servers, as HAProxy runs them; empty while HAProxy is unreachable."""
 
 
 class Agent(Reachability):
     """The local Serf agent."""
 
     members_age_s: Annotated[float, VOLATILE]
-    """Age of the member table; 0 while the agent answers."""
+    """Age of the member table; 0 while the agent is reachable."""
     stale: bool
     """True if `members_age_s` has reached `policy.stale_after_s`: the balancer is then not ready."""
     health_score: int
@@ -699,9 +699,9 @@ class Status(TypedDict):
     uptime_s: Annotated[float, VOLATILE]
     """Seconds since the daemon started."""
     ready: bool
-    """True if a complete state is in force, the member table is not stale, and HAProxy answers."""
+    """True if a complete state is applied, the member table is not stale, and HAProxy is reachable."""
     healthy: bool | None
-    """True if in each service at least `min_servers` servers take new requests; null while HAProxy does not answer."""
+    """True if in each service at least `min_servers` servers take new requests; null while HAProxy is unreachable."""
     agent: Agent
     """The local Serf agent."""
     haproxy: Proxy
@@ -728,25 +728,25 @@ class Status(TypedDict):
     damped: list[Damped]
     """Servers that wait to serve, or whose changes wait, because their members change too often."""
     quarantined: list[Quarantined]
-    """Members that do not parse."""
+    """Members with an invalid name, address or tag."""
     stray_states: list[StrayState]
     """Members that serve although they have a state for a service, since that does not exist here; at most 20."""
     unmatched: Unmatched
     """Members that are alive and match no service."""
     plan: Plan
-    """The next step towards what is wanted."""
+    """The next step towards the desired state."""
     refused: list[Refused]
     """Commands that the running worker rejected; HAProxy is reloaded instead."""
     file: File
     """The configuration file that HAProxy starts from."""
     generations: Generations
-    """Digests of what is wanted, of what the file says, and of what HAProxy runs."""
+    """Digests of the desired state, of what the file says, and of what HAProxy runs."""
     blueprint: Blueprint
     """The settings and the template."""
     action_error: str
-    """Why the wanted configuration could not be applied; empty if it could."""
+    """Why the desired configuration could not be applied; empty if it could."""
     reloads: int
-    """Number of reloads after which HAProxy was seen to run the new text."""
+    """Number of reloads after which HAProxy was seen to run the new configuration."""
     reloads_failed: int
     """Number of reloads that failed or had no effect."""
     last_reload: LastReload | None
@@ -764,17 +764,17 @@ class ServiceTraffic(TypedDict):
     requests: list[int | None]
     """Requests; for a TCP service, connections."""
     client_errors: list[int | None]
-    """Answers with 4xx."""
+    """Responses with 4xx."""
     server_errors: list[int | None]
-    """Answers with 5xx, HAProxy's own included."""
+    """Responses with 5xx, HAProxy's own included."""
     retries: list[int | None]
     """Attempts after the first one of a request."""
     mean_ms: list[int | None]
-    """Mean response time in milliseconds; null also where there was no answer."""
+    """Mean latency of the last 1,024 responses, in milliseconds; null also where there was no response."""
     up: list[int | None]
     """Servers that took requests at the end of the slot."""
     wanted: list[int | None]
-    """Servers that were wanted then."""
+    """Discovered servers at that time."""
 
 
 class TrafficChange(TypedDict):
@@ -800,7 +800,7 @@ class TrafficHistory(TypedDict):
 
 
 def without_volatile(answer: Mapping[str, Any], shape: type) -> dict[str, Any]:
-    """Return an answer of this shape without its volatile fields, at every depth."""
+    """Return a response of this shape without its volatile fields, at every depth."""
     volatile, nested = _fields(shape)
     return {
         name: _without_volatile(value, nested[name]) if name in nested else value

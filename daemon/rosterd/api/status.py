@@ -61,7 +61,6 @@ MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
 """Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
-"""The states of servers."""
 
 CHANGING = ("sessions", "queue", "rate_per_s", "errors", "check", "kept_for_s", "health_age_s")
 """The volatile fields of a server, in the order of `Changing`."""
@@ -70,41 +69,37 @@ Changing: TypeAlias = tuple[int | None, int | None, int | None, int | None, str 
 
 
 class Fixed(NamedTuple):
-    """What stays of a row: its fields, and the same as JSON without the last brace."""
+    """A row's stable fields, also as JSON without the closing brace."""
 
     fields: Mapping[str, Any]
     text: str
 
 
 class ServerRow(NamedTuple):
-    """One server."""
-
     fixed: Fixed
     changing: Changing
 
     def value(self) -> schema.Server:
-        """Return all fields."""
         return cast("schema.Server", {**self.fixed.fields, **dict(zip(CHANGING, self.changing, strict=True))})
 
     def json(self) -> str:
-        """Return the same as JSON."""
         return f"{self.fixed.text}, {_json_of(self.changing)}"
 
 
 _Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str, WeightReason | None]
-"""What the fixed part of a row was made from."""
+"""The inputs of a row's stable fields, by which the cache is validated."""
 
 _NO_FIGURES = (None,) * 5
 """In place of the first five fields of `Figures`, which begin `CHANGING` in the same order."""
 
 Kept: TypeAlias = MutableMapping[ServerKey, tuple[_Sources, Fixed]]
-"""The fixed parts from earlier answers."""
+"""Cache of the stable fields."""
 
 
 def server_rows(
     report: Report, reading: Reading, backend: Backend, names: Iterable[str], kept: Kept
 ) -> Iterator[ServerRow]:
-    """Yield the rows of some servers of a service; `kept` has those of earlier answers, and gets the new ones."""
+    """Yield the rows of the named servers, using and filling the cache `kept`."""
     service, servers, now = backend.service, backend.by_name, report.now
     holds, weights = report.decided.holds.get(service, {}), report.weights.get(service)
     running = report.running.backends.get(service, {}) if report.running else {}
@@ -193,7 +188,7 @@ def _json(fields: Mapping[str, Any]) -> str:
 
 
 def forget(kept: Kept, backends: Sequence[Backend]) -> None:
-    """Forget the rows of servers that are gone, once they are as many as the others."""
+    """Evict the rows of removed servers once they are half of the cache."""
     if len(kept) > 2 * sum(len(backend.servers) for backend in backends):
         for key in kept.keys() - {(backend.service, server.name) for backend in backends for server in backend.servers}:
             del kept[key]
@@ -223,7 +218,7 @@ def _states(overview: Overview, backend: Backend) -> schema.ServerStates:
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """Settings and servers by the name of their service; `default` gets the requests that match no route."""
+    """Per-service lookups, built once for a response."""
 
     settings: Mapping[str, ServiceSettings]
     default: ServiceSettings | None
@@ -333,7 +328,6 @@ def _leaving(
 def _template_servers(
     report: Report, reading: Reading, service: str, names: Sequence[str]
 ) -> list[schema.TemplateServer]:
-    """Return the template's own servers that HAProxy runs."""
     running = report.running.backends.get(service, {}) if report.running else {}
     return [_template_server(running[name], reading.of_server(service, name)) for name in names if name in running]
 
@@ -393,7 +387,6 @@ def dry_run_answer(
 
 
 def refused_answer(refused: Mapping[Action, str]) -> list[schema.Refused]:
-    """Return the commands that the running worker rejected, each with its error."""
     return [{"commands": list(lines_of(action)), "error": error} for action, error in refused.items()]
 
 
@@ -414,7 +407,7 @@ def _waits(waits: Iterable[Wait]) -> list[schema.Wait]:
 
 
 def ready_answer(report: Report, service: str | None = None) -> schema.Ready:
-    """Return the answer of `/readyz`: for the balancer, and with `service` for that service too."""
+    """Return the response of `/readyz`; with `service`, that service must have a server too."""
     not_serving = list(report.not_serving)
     reasons = list(report.not_ready)
     if service in not_serving:
@@ -435,14 +428,13 @@ def page_of(overview: Overview, selection: Selection = EVERYTHING) -> Cut:
 
 
 def _page(page: Cut) -> schema.Page:
-    """Return how many servers there are, and where the next page begins."""
     return {"total": page.total, "next": None if page.last is None else "/".join(page.last)}
 
 
 def status_frame(
     overview: Overview, reading: Reading, page: Cut, old_workers: Sequence[OldWorker] | None = ()
 ) -> schema.Status:
-    """Return all of the answer but the servers on the page."""
+    """Return the whole response except the server rows."""
     report, serving = overview.report, overview.serving
     decision = report.decided
     has_enough = all(serving.get(each.name, 0) >= min_serving(each) for each in report.services)

@@ -193,7 +193,6 @@ def print_states(answer: Mapping[str, Any]) -> None:
 
 
 def print_keys(answer: Mapping[str, Any]) -> None:
-    """Print how many members have each gossip key, and which are away."""
     for row in answer["keys"]:
         _print_line(f"{row['key']}  {row['members']} of {answer['members']} members")
     if not answer["settled"]:
@@ -203,7 +202,6 @@ def print_keys(answer: Mapping[str, Any]) -> None:
 
 
 def print_explanation(answer: Mapping[str, Any]) -> None:
-    """Print `/v1/explain`: the sentence that matters, and each stage with what it found."""
     name = answer["node"] if answer["name"] in {None, answer["node"]} else f"{answer['node']} ({answer['name']})"
     what_if = answer["what_if"]
     gets, by = ("would get", f" with {what_if}") if what_if else ("gets", "")
@@ -219,7 +217,6 @@ def print_explanation(answer: Mapping[str, Any]) -> None:
 
 
 def print_replay(answer: Mapping[str, Any]) -> None:
-    """Print what a replay decides otherwise, one server a line, and how many decisions it made."""
     for row in answer["differences"]:
         _print_line(f"{row['time'][:23]} {row['service']}/{row['server']}")
         _print_line(f"  recorded  {row['recorded']}")
@@ -229,7 +226,6 @@ def print_replay(answer: Mapping[str, Any]) -> None:
 
 
 def print_plan(answer: Mapping[str, Any]) -> None:
-    """Print a plan: the action, each reason, command and wait, the changes left out, and the diff of the text."""
     _print_line(answer["action"])
     for reason in answer["reasons"]:
         _print_line(f"  {reason['kind']}: {reason['detail']}")

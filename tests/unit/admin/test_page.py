@@ -178,6 +178,6 @@ def test_page_has_a_table_of_all_balancers() -> None:
     """The table names their differences. A single balancer has no table."""
     text = render(quiet(), [], NOW, Beside(balancers=balancers()))
     assert Tags(text).open == []
-    assert "lb-2 serves other servers of web than lb-1, for 12 s" in text
+    assert "lb-2 differs from lb-1 in the servers of web, for 12 s" in text
     assert '<td role="cell" data-label="State">unreachable</td>' in text
     assert 'id="balancers"' not in render(quiet(), [], NOW)

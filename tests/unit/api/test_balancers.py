@@ -51,7 +51,7 @@ def test_balancer_that_differs_is_named_with_its_services_and_the_time() -> None
     other = serving("b", 12, api="1", web="2", new="5")
     found = answer({"lb1": serving("a", 90, api="1", web="1"), "lb2": other, "lb3": serving("a", 95, api="1", web="1")})
     assert not found["agree"]
-    assert sentences(found) == ["lb2 serves other servers of new and web than lb1 and lb3, for 12 s"]
+    assert sentences(found) == ["lb2 differs from lb1 and lb3 in the servers of new and web, for 12 s"]
     assert lasting(found) == sentences(found)
 
 
@@ -59,21 +59,21 @@ def test_service_that_is_missing_in_a_cut_answer_is_no_difference() -> None:
     """With many services, the answers of two balancers may end at different ones."""
     cut = replace(serving("b", 9, api="2", shop="1"), is_cut=True)
     found = answer({"lb1": serving("a", 9, api="1", shop="1", web="1"), "lb2": cut})
-    assert sentences(found) == ["lb2 serves other servers of api than lb1, for 9 s"]
+    assert sentences(found) == ["lb2 differs from lb1 in the servers of api, for 9 s"]
 
 
 def test_new_difference_is_not_lasting() -> None:
     """Gossip needs a moment to reach all balancers."""
     found = answer({"lb1": serving("a", 90), "lb2": serving("b", 0.4)})
-    assert sentences(found) == ["lb2 serves other servers than lb1, for 0 s"]
+    assert sentences(found) == ["lb2 differs from lb1 in the servers, for 0 s"]
     assert lasting(found) == []
 
 
 def test_balancer_without_an_answer_or_without_haproxy_is_a_difference() -> None:
     found = answer({"lb1": ALIKE, "lb2": replace(ALIKE, haproxy="", servers_digest="")}, "lb3")
     assert sentences(found) == [
-        "lb2 does not know what it serves: its HAProxy does not answer",
-        "lb3 does not answer: its rosterd does not run, or cannot reach its agent",
+        "lb2 has unknown servers: its HAProxy is unreachable",
+        "lb3 is unreachable: its rosterd is not running, or cannot reach its agent",
     ]
     assert [each["answers"] for each in found["balancers"]] == [True, True, False]
 
@@ -81,7 +81,7 @@ def test_balancer_without_an_answer_or_without_haproxy_is_a_difference() -> None
 def test_long_list_of_services_is_cut() -> None:
     many = {f"s{number}": "2" for number in range(9)}
     assert (
-        "of s0, s1, s2, s3, s4 and 4 more than lb1"
+        "of s0, s1, s2, s3, s4 and 4 more, for"
         in sentences(answer({"lb1": serving("a", 9), "lb2": serving("b", 9, **many)})).pop()
     )
 
