@@ -33,12 +33,9 @@ from tests.support.reports import at_work
 from tools import openapi
 from tools.guide_page import guide_page
 from tools.man_page import man_page
-from tools.markdown import Page
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
-TEMPLATE: Final = TREE / "haproxy" / "haproxy.cfg.j2"
-GUIDE: Final = DOCS / "template.md"
 
 DIAGRAM: Final = re.compile(
     r"(?<=<!-- session diagram: begin)([^\n]*-->\n).*?(?=<!-- session diagram: end -->)", re.DOTALL
@@ -250,31 +247,6 @@ def session_diagram() -> str:
             arrows.setdefault(following, []).append(signal.value)
         lines += [f"    {state.value} --> {to.value}: {', '.join(signals)}" for to, signals in arrows.items()]
     return "\n".join([*lines, "```", ""])
-
-
-def template_with(chapter: str) -> str:
-    """Return the shipped template with the edits that a chapter of the guide shows in blocks of the language `diff`."""
-    edits = [block.text for block in Page(GUIDE).blocks if block.language == "diff" and block.anchor == chapter]
-    if not edits:
-        raise ValueError(f"{GUIDE}: the chapter {chapter} shows no edit")
-    text = TEMPLATE.read_text(encoding="utf-8")
-    for edit in edits:
-        text = edited(text, edit)
-    return text
-
-
-def edited(text: str, edit: str) -> str:
-    """Return the text with one edit: lines with a blank or `-` are replaced by those with a blank or `+`.
-
-    The lines have to be there exactly once, or ValueError is raised.
-    """
-    lines = edit.splitlines(keepends=True)
-    before = "".join(line[1:] for line in lines if line[0] in " -")
-    after = "".join(line[1:] for line in lines if line[0] in " +")
-    whole = f"\n{text}"
-    if whole.count(f"\n{before}") != 1:
-        raise ValueError(f"the text does not have these lines once:\n{before}")
-    return whole.replace(f"\n{before}", f"\n{after}").removeprefix("\n")
 
 
 def documents() -> Mapping[Path, Callable[[], str]]:

@@ -1,4 +1,4 @@
-"""A real HAProxy accepts the rendered configurations, also with each edit in the template guide."""
+"""A real HAProxy accepts the rendered configurations, also with each template of docs/template.md."""
 
 from __future__ import annotations
 
@@ -14,18 +14,14 @@ from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
 from tests.fixtures.render.record import CASES, FOLDER, TREE
 from tests.support.certificate import Certificate
 from tests.support.haproxy_process import BINARY
-from tests.support.rendering import compile_template, render
-from tools.generated_docs import GUIDE, template_with
-from tools.markdown import Page
-
-CHAPTERS = sorted({block.anchor for block in Page(GUIDE).blocks if block.language == "diff"})
+from tests.support.rendering import compile_template, recipes, render
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_haproxy_accepts_each_golden_file(case: str, tmp_path: Path) -> None:
     """The map of host names is replaced, since the golden file names a path that does not exist here."""
     text = (FOLDER / f"{case}.cfg").read_text(encoding="utf-8")
-    (tmp_path / "haproxy.cfg").write_text(re.sub(r'map_str\("[^"]*"', "map_str(/dev/null", text), encoding="utf-8")
+    (tmp_path / "haproxy.cfg").write_text(re.sub(r'(map\w*)\("[^"]*"', r"\1(/dev/null", text), encoding="utf-8")
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, cwd=TREE, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode == 0, result.stderr
@@ -55,12 +51,9 @@ def test_haproxy_accepts_every_key_of_tls(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (0, "")
 
 
-@pytest.mark.parametrize("chapter", CHAPTERS)
-def test_haproxy_accepts_each_edit_in_the_template_guide(chapter: str, tmp_path: Path) -> None:
-    """The edits are applied to the shipped template, with services of both modes."""
-    (tmp_path / "tls").mkdir()
-    bundle = Certificate.make(tmp_path, "site.example", "127.0.0.1").bundle
-    (tmp_path / "tls" / "site.pem").write_text(bundle, encoding="ascii")
+@pytest.mark.parametrize("chapter", recipes())
+def test_haproxy_accepts_each_recipe_of_the_template_guide(chapter: str, tmp_path: Path) -> None:
+    """There are services of both modes."""
     proxy = ProxySettings(
         http_bind=":80,:443",
         config_file=tmp_path / "haproxy.cfg",
@@ -70,7 +63,7 @@ def test_haproxy_accepts_each_edit_in_the_template_guide(chapter: str, tmp_path:
     proxy.server_state_file.write_text(NO_HEALTH, encoding="utf-8")  # as the daemon does when it starts
     proxy.hosts_file.touch()
     services = (ServiceSettings(name="nodes"), ServiceSettings(name="postgres", mode="tcp", bind=":5432"))
-    text = render(compile_template(template_with(chapter), chapter), "s", proxy, services, ())
+    text = render(compile_template(recipes()[chapter], chapter), "s", proxy, services, ())
     (tmp_path / "haproxy.cfg").write_text(text, encoding="utf-8")
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)

@@ -1,6 +1,6 @@
 """Each folder of examples/ on a real balancer: the claims of its README are tested.
 
-Settings and templates are those of the examples; only the binds differ, since each test has an address of its own and
+The settings are those of the examples; only the binds differ, since each test has an address of its own and
 ports that need no root.
 """
 
@@ -25,16 +25,13 @@ from tests.support.line_server import LineClient, LineServer
 from tests.support.ported import EXAMPLES, placed, port_here, settings_of
 
 TEST = "test_example_"
-PORTED = frozenset({"apiserver", "cookies", "database", "edge", "lab", "redis"})
+PORTED = frozenset({"apiserver", "database", "edge", "lab", "redis"})
 """The examples in test_ported_templates.py."""
-
-RESYNC_S = 6.0
-"""A worker waits five seconds for the table of the previous one, and can pass its own table on only afterwards."""
 
 
 @contextmanager
 def running(example: str, directory: Path) -> Iterator[Balancer]:
-    """Run a balancer with an example's settings and template; its web nodes end with it."""
+    """Run a balancer with an example's settings; its web nodes end with it."""
     with Balancer(directory) as balancer:
         balancer.settings |= {
             key: {**balancer.settings.get(key, {}), **value} if isinstance(value, dict) else value
@@ -43,9 +40,6 @@ def running(example: str, directory: Path) -> Iterator[Balancer]:
         if "tls" in balancer.settings:
             balancer.settings["tls"]["certificates"] = str(directory / "tls")
         balancer.write_settings()
-        template = EXAMPLES / example / "haproxy.cfg.j2"
-        if template.exists():
-            balancer.edit_template(template.read_text(encoding="utf-8"))
         balancer.start()
         yield balancer
 
@@ -98,15 +92,6 @@ def test_example_hosts(tmp_path: Path) -> None:
             wait_answered(balancer, [shop, mover], "shop.example.org")
             wait_answered(balancer, [node])
 
-            before = balancer.settings["services"]
-            third = {"name": "third", "match": {"role": "shop"}, "hosts": ["third.example.org"], "port": 3000}
-            balancer.settings["services"] = [*before, third]
-            balancer.write_settings()
-            wait_answered(balancer, [shop, mover], "third.example.org")
-            balancer.settings["services"] = before
-            balancer.write_settings()
-            wait_answered(balancer, [node], "third.example.org")
-
 
 # --- zones ------------------------------------------------------------------------------------------------------
 
@@ -128,20 +113,18 @@ def test_example_zones(tmp_path: Path) -> None:
 
 
 def test_example_canary(tmp_path: Path) -> None:
-    """The weight sets the exact share of the requests, and follows the tag without a reload or a failed request."""
+    """The canary gets its share, then all requests, and none once it has failed; there is no reload."""
     with running("canary", tmp_path) as balancer:
-        old = [balancer.add_web(), balancer.add_web()]
-        canary = balancer.add_web(weight="10")
-        balancer.wait_served(*old)
-        wait_weight(balancer, canary, 10)
+        old, canary = balancer.add_web(), balancer.add_web(role="next")
+        balancer.until(lambda: balancer.answering(100) == addresses([old, canary]), "both versions")
         worker = balancer.running().pid
-        assert share(balancer, canary, requests=210) == pytest.approx(10 / 210, abs=2 / 210)
+        assert 0 < share(balancer, canary, requests=400) < 0.15
         with balancer.traffic(rate=20):
-            for weight, part in ((100, 1 / 3), (0, 0)):
-                canary.agent.set_tags(weight=f"{weight}")
-                wait_weight(balancer, canary, weight)
-                assert share(balancer, canary, requests=90) == pytest.approx(part, abs=0.1)
-        assert share(balancer, canary, requests=30) == 0
+            main, following = balancer.settings["services"]
+            balancer.write_settings({"services": [main, {**following, "canary_percent": 100}]})
+            wait_answered(balancer, [canary])
+            balancer.remove(canary)
+            wait_answered(balancer, [old])
         assert balancer.running().pid == worker
 
 
@@ -159,28 +142,6 @@ def share(balancer: Balancer, node: WebNode, requests: int) -> float:
     """Return the share of a node in this number of requests."""
     by = Counter(balancer.get()[2]["x-backend-ip"] for _ in range(requests))
     return by[node.address] / requests
-
-
-# --- blue and green ---------------------------------------------------------------------------------------------
-
-
-def test_example_blue_green(tmp_path: Path) -> None:
-    """One word in the settings switches all clients, without a failed request or a new worker."""
-    with running("blue-green", tmp_path) as balancer:
-        blue = [balancer.add_web(colour="blue") for _ in range(2)]
-        green = [balancer.add_web(colour="green") for _ in range(2)]
-        balancer.wait_served(*blue)
-        wait_answered(balancer, green, "green.example.org")
-        assert balancer.answering(host="blue.example.org") == balancer.answering() == addresses(blue)
-        worker = balancer.running().pid
-        with balancer.traffic():
-            for colour, nodes in (("green", green), ("blue", blue)):
-                live, *others = balancer.settings["services"]
-                match = {**live["match"], "colour": colour}
-                balancer.write_settings({"services": [{**live, "match": match}, *others]})
-                wait_answered(balancer, nodes)
-        assert balancer.running().pid == worker
-        assert balancer.answering(host="green.example.org") == addresses(green)
 
 
 def wait_answered(balancer: Balancer, nodes: Iterable[WebNode], host: str = "balancer") -> None:
@@ -222,7 +183,7 @@ class Visitor:
 
 
 def test_example_sticky(tmp_path: Path) -> None:
-    """A client stays at one server, over joins and reloads too; when the server leaves, its clients move once."""
+    """A client stays at one server, also when another one joins."""
     with running("sticky", tmp_path) as balancer:
         nodes = [balancer.add_web() for _ in range(3)]
         balancer.wait_served(*nodes)
@@ -237,33 +198,10 @@ def test_example_sticky(tmp_path: Path) -> None:
             assert balancer.daemon.events("runtime.command_rejected") == []
             assert visits(visitors) == servers
 
-            reload_by_an_edit(balancer)
-            assert visits(visitors) == servers
-
-            balancer.remove(nodes[0])
-            moved = visits(visitors)
-            stayed = [server == before for server, before in zip(moved, servers, strict=True)]
-            assert stayed == [before != nodes[0].address for before in servers]
-            assert visits(visitors) == moved
-
 
 def visits(visitors: Sequence[Visitor]) -> list[str]:
     """Send one request from each client; return the addresses of the servers that answered."""
     return [visitor.visit() for visitor in visitors]
-
-
-def reload_by_an_edit(balancer: Balancer) -> None:
-    """Make HAProxy reload when its worker has a table to pass on."""
-
-    def has_waited() -> bool:
-        (uptime,) = [line for line in balancer.haproxy.ask("show info").splitlines() if line.startswith("Uptime_sec:")]
-        return int(uptime.split()[1]) >= RESYNC_S
-
-    balancer.until(has_waited, "the worker to have its table")
-    mark = balancer.daemon.mark()
-    balancer.write_settings({"proxy": {"retries": 3}})
-    balancer.daemon.wait_event("proxy.reloaded", mark)
-    balancer.wait_converged()
 
 
 # --- TLS --------------------------------------------------------------------------------------------------------

@@ -17,7 +17,6 @@ from click.testing import CliRunner
 
 from rosterd.cli import app
 from tests.support.documented import TREE
-from tools.generated_docs import edited
 from tools.markdown import Block, Page
 
 PAGE: Final = Page(TREE / "docs" / "from-haproxy.md")
@@ -55,6 +54,20 @@ class Balancer:
 def blocks(language: str) -> Iterator[Block]:
     """Yield the page's blocks of a language."""
     return (block for block in PAGE.blocks if block.language == language)
+
+
+def edited(text, edit):
+    """Return the text with one edit: lines with a blank or `-` are replaced by those with a blank or `+`.
+
+    The lines have to be there exactly once, or ValueError is raised.
+    """
+    lines = edit.splitlines(keepends=True)
+    before = "".join(line[1:] for line in lines if line[0] in " -")
+    after = "".join(line[1:] for line in lines if line[0] in " +")
+    whole = f"\n{text}"
+    if whole.count(f"\n{before}") != 1:
+        raise ValueError(f"the text does not have these lines once:\n{before}")
+    return whole.replace(f"\n{before}", f"\n{after}").removeprefix("\n")
 
 
 def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> None:

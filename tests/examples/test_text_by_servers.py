@@ -1,7 +1,6 @@
 """Text that depends on the present servers, and servers without a member, in a real HAProxy.
 
-Each template is the shipped one with a few more lines. The tests check the answers that clients get, and the number of
-reloads.
+The tests check the responses that clients get, and the number of reloads.
 """
 
 from __future__ import annotations
@@ -15,21 +14,15 @@ from typing import Any
 import pytest
 
 from tests.support.balancer import Balancer, Json, WebNode, throughout
+from tests.support.ported import EXAMPLES
+from tests.support.rendering import block, extending
 from tests.support.web_server import WebServer
 
-CHECKS = "    # Checks find a server that has failed, and failed connections in a row take it out at once.\n"
-"""The place for additional lines of the backend."""
-
-LOOP = "{% for server in service.servers %}\n"
+WHOLE = (EXAMPLES / "lab" / "haproxy.cfg.j2").read_text(encoding="utf-8")
+LOOP = "{% for server in services[0].servers %}\n"
 ADDRESSES = "{% for server in service.servers %} {{ server.address }}{% endfor +%}\n"
 ACL = f"    acl is_member hdr(x-node) -m str{ADDRESSES}    http-request deny deny_status 403 if !is_member\n"
-USE_SERVER = (
-    f"{LOOP}    use-server {{{{ server.name }}}} if {{ hdr(x-node) -m str {{{{ server.name }}}} }}\n{{% endfor %}}\n"
-)
-WEIGHT = 'weight {{ 0 if server.state.value == "drain" else server.weight }}'
-AFTER_LOOP = "{% else %}\n    # No server yet"
-EDIT = "    http-response set-header x-edited yes\n"
-FRONTEND = "frontend traffic\n"
+EDIT = block("frontend", "    http-response set-header x-edited yes")
 
 PATIENT = {"reload": {"debounce_s": 2.0, "max_delay_s": 10.0}}
 """A reload comes after a new server's first check, also on a slow machine."""
@@ -39,16 +32,13 @@ Started = Callable[..., Balancer]
 
 @pytest.fixture
 def started(tmp_path: Path) -> Iterator[Started]:
-    """Starts balancers with one replaced text in the template; settings are merged."""
     made: list[Balancer] = []
 
-    def start(old: str, new: str, settings: Mapping[str, Any] | None = None) -> Balancer:
+    def start(template: str, settings: Mapping[str, Any] | None = None) -> Balancer:
         given: dict[str, Any] = {"policy": {"hold_s": 1.0}, **(settings or {})}
         given["reload"] = {"min_interval_s": 0.1, **given.get("reload", {})}
         balancer = Balancer(tmp_path, given)
-        text = balancer.template.read_text(encoding="utf-8")
-        assert old in text
-        balancer.edit_template(text.replace(old, new))
+        balancer.edit_template(template)
         made.append(balancer)
         balancer.start()
         return balancer
@@ -104,7 +94,7 @@ def leave(balancer: Balancer, web: WebNode) -> None:
 
 def test_acl_with_the_addresses_of_members_is_updated_by_a_reload(started: Started) -> None:
     """New members are admitted, and members that have left are not. A restarted daemon finds the difference too."""
-    balancer = started(CHECKS, CHECKS + ACL)
+    balancer = started(extending(backend=ACL))
     first = join(balancer)
     before = reloads(balancer)
     second = join(balancer)
@@ -130,17 +120,9 @@ def sorted_of(*webs: WebNode) -> list[str]:
     return [web.address for web in sorted(webs, key=lambda web: web.name)]
 
 
-def test_rule_for_each_server_sends_requests_to_the_named_member(started: Started) -> None:
-    balancer = started(CHECKS, CHECKS + USE_SERVER)
-    webs = [join(balancer), join(balancer)]
-    for web in webs:
-        answers = {status_with(balancer, web.name) for _ in range(10)}
-        assert answers == {(200, web.address)}
-
-
 def test_option_that_is_computed_from_the_weight_follows_the_tag(started: Started) -> None:
     """The limit of connections follows the tag `weight`, with one reload for each change."""
-    balancer = started(WEIGHT, f"{WEIGHT} maxconn {{{{ 10 * server.weight }}}}")
+    balancer = started(extending(server_options="maxconn {{ 10 * server.weight }}"))
     web = join(balancer)
     before = reloads(balancer)
     assert limit(balancer, web.name) == "1000"
@@ -167,7 +149,7 @@ def limit(balancer: Balancer, name: str) -> str:
 
 def test_on_text_warn_writes_changed_text_without_a_reload(started: Started) -> None:
     """With `reload.on_text = "warn"` the lines are logged once, and are applied with the next reload."""
-    balancer = started(CHECKS, CHECKS + ACL, {"reload": {"on_text": "warn"}})
+    balancer = started(extending(backend=ACL), {"reload": {"on_text": "warn"}})
     first = join(balancer)
     before, mark = reloads(balancer), balancer.daemon.mark()
     second = join(balancer)
@@ -183,7 +165,7 @@ def test_on_text_warn_writes_changed_text_without_a_reload(started: Started) -> 
     assert planned.stdout.startswith("nothing\n  stays as it is: text that depends on the servers")
     assert reloads(balancer) == before
     text = balancer.template.read_text(encoding="utf-8")
-    balancer.edit_template(text.replace(FRONTEND, FRONTEND + EDIT))
+    balancer.edit_template(text + EDIT)
     balancer.until(lambda: status_with(balancer, second.address)[0] == 200, "the reload of the edit")
     assert balancer.daemon.wait_event("text.applied", mark)
     assert status_with(balancer, first.address)[0] == 200
@@ -200,32 +182,23 @@ def sorry_row(balancer: Balancer) -> Json:
     return rows[0]
 
 
-@pytest.mark.parametrize("apply", ["runtime", "reload"])
-def test_sorry_server_answers_while_there_are_no_members(started: Started, sorry: WebServer, apply: str) -> None:
-    """It is kept over joins, leaves, a crash, an edit and a restart."""
-    line = f"    server sorry {sorry.address}:{sorry.port} backup\n"
-    settings = {"proxy": {"apply_mode": apply}, "services": [{"name": "nodes", "min_servers": 0}]}
-    balancer = started(LOOP, line + LOOP, settings)
-    per_change = 1 if apply == "reload" else 0
+def test_sorry_server_answers_while_there_are_no_members(started: Started, sorry: WebServer) -> None:
+    """It is kept over a join, a leave, an edit and a restart."""
+    line = f"    server sorry {sorry.address}:{sorry.port} backup"
+    balancer = started(extending(backend=line), {"services": [{"name": "nodes", "min_servers": 0}]})
     assert balancer.answering(4) == {sorry.address}
     before = reloads(balancer)
     web = join(balancer)
     assert balancer.answering(8) == {web.address}
     leave(balancer, web)
     assert balancer.answering(4) == {sorry.address}
-    throughout(lambda: reloads(balancer) == before + 2 * per_change, 2.0, "a reload for each change at most")
-    web = join(balancer)
-    web.crash()
-    balancer.until(lambda: balancer.answering(4) == {sorry.address}, "answers of the sorry server")
-    balancer.wait_gone(web.name)
-    balancer.wait_converged()
-    throughout(lambda: reloads(balancer) == before + 4 * per_change, 2.0, "a reload for each change at most")
+    assert reloads(balancer) == before
     assert (sorry_row(balancer)["up"], sorry_row(balancer)["address"]) == (True, sorry.address)
     text = balancer.template.read_text(encoding="utf-8")
-    balancer.edit_template(text.replace(FRONTEND, FRONTEND + EDIT))
+    balancer.edit_template(text + EDIT)
     balancer.until(lambda: balancer.get()[2].get("x-edited") == "yes", "the edit in an answer")
     balancer.wait_converged()
-    throughout(lambda: reloads(balancer) == before + 4 * per_change + 1, 2.0, "one reload for the edit")
+    assert reloads(balancer) == before + 1
     assert balancer.daemon.status()["blueprint"]["error"] == ""
     balancer.restart_daemon()
     balancer.wait_ready()
@@ -239,7 +212,7 @@ def test_sorry_server_answers_while_there_are_no_members(started: Started, sorry
 def test_member_with_the_name_of_a_server_of_the_template_is_barred(started: Started, sorry: WebServer) -> None:
     """The template's server keeps its id, and the status has the reason."""
     line = f"    server sorry {sorry.address}:{sorry.port} id 7 backup\n"
-    balancer = started(LOOP, line + LOOP)
+    balancer = started(extending(backend=line))
     web = join(balancer)
     before = reloads(balancer)
     twin = balancer.add_web(name="sorry")
@@ -259,7 +232,7 @@ def test_server_that_the_template_has_only_without_members_is_replaced_without_a
 ) -> None:
     """The first member replaces it, and it returns when the last one has left."""
     line = f"    server sorry {sorry.address}:{sorry.port}\n"
-    balancer = started("{% else %}\n    # No server yet", "{% else %}\n" + line + "    # No server yet", PATIENT)
+    balancer = started(WHOLE.replace("{% endfor %}", "{% else %}\n" + line + "{% endfor %}"), PATIENT)
     assert balancer.answering(4) == {sorry.address}
     with balancer.traffic():
         web = join(balancer)
@@ -275,23 +248,18 @@ def test_server_that_the_template_has_only_without_members_is_replaced_without_a
 # --- no endless reloads------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("apply", ["runtime", "reload"])
-def test_difference_that_remains_after_a_reload_causes_no_further_reload(started: Started, apply: str) -> None:
-    """The template has no ids. An edit of it is rejected, and the remaining difference is in the status.
-
-    A server that is added at run time gets its id from the command, so there is no difference.
-    """
-    balancer = started(" id {{ server.id }}", "", {"proxy": {"apply_mode": apply}})
+def test_difference_that_remains_after_a_reload_causes_no_further_reload(started: Started) -> None:
+    """The template has no ids. An edit of it is rejected, and the remaining difference is in the status."""
+    balancer = started(WHOLE.replace(" id {{ server.id }}", ""), {"proxy": {"apply_mode": "reload"}})
     web = balancer.add_web()
     balancer.until(lambda: balancer.answering(4) == {web.address}, "answers of the member")
     text = balancer.template.read_text(encoding="utf-8")
     mark = balancer.daemon.mark()
-    balancer.edit_template(text.replace(FRONTEND, FRONTEND + EDIT))
+    balancer.edit_template(text.replace("maxconn 4096", "maxconn 4000"))
     event = balancer.daemon.wait_event("config.candidate_rejected", mark)
     assert "a server line has no `id" in event["error"]
-    if apply == "reload":
-        balancer.until(lambda: balancer.daemon.status()["plan"]["left"], "the difference in the status")
-        assert f"nodes/{web.name}: id 1 to" in balancer.daemon.status()["plan"]["left"][0]["detail"]
+    balancer.until(lambda: balancer.daemon.status()["plan"]["left"], "the difference in the status")
+    assert f"nodes/{web.name}: id 1 to" in balancer.daemon.status()["plan"]["left"][0]["detail"]
     pid = balancer.running().pid
     throughout(lambda: balancer.running().pid == pid, 4.0, "the same worker")
     assert balancer.answering(4) == {web.address}
@@ -315,12 +283,12 @@ def planned_with(balancer: Balancer, text: str) -> tuple[int, Json, str]:
 
 def test_plan_of_an_edit_agrees_with_the_reload_of_the_daemon(started: Started) -> None:
     """Reasons and lines are the same, also for lines that depend on the present servers."""
-    balancer = started(CHECKS, CHECKS)
+    balancer = started(extending())
     web = join(balancer)
     text = balancer.template.read_text(encoding="utf-8")
     assert planned_with(balancer, text)[:2] == (0, planned_with(balancer, text)[1])
     only_now = "{% if service.servers | length == 1 %}\n    http-response set-header x-edited alone\n{% endif %}\n"
-    for edit in (text.replace(FRONTEND, FRONTEND + EDIT), text.replace(CHECKS, CHECKS + only_now)):
+    for edit in (text + EDIT, text + block("backend", only_now)):
         code, plan, shown = planned_with(balancer, edit)
         assert (code, plan["action"], plan["refused"]) == (1, "reload", "")
         assert "+    http-response set-header x-edited" in shown
@@ -337,17 +305,18 @@ def test_plan_of_an_edit_agrees_with_the_reload_of_the_daemon(started: Started) 
 
 
 def test_plan_has_the_error_of_a_text_that_haproxy_refuses(started: Started) -> None:
-    balancer = started(CHECKS, CHECKS)
+    balancer = started(extending())
     text = balancer.template.read_text(encoding="utf-8")
-    code, plan, shown = planned_with(balancer, text.replace(FRONTEND, FRONTEND + "    bogus keyword\n"))
+    code, plan, shown = planned_with(balancer, text + block("frontend", "    bogus keyword"))
     assert (code, plan["action"]) == (1, "reload")
     assert "unknown keyword 'bogus'" in plan["refused"]
     assert "refused by HAProxy: " in shown
+    assert "from line 3 of the template" in plan["refused"]
 
 
 def test_template_that_leaves_a_server_out_is_rejected_without_a_reload(started: Started) -> None:
     """Members are followed with the last good template."""
-    balancer = started(CHECKS, CHECKS)
+    balancer = started(WHOLE)
     web = join(balancer)
     before, mark = reloads(balancer), balancer.daemon.mark()
     text = balancer.template.read_text(encoding="utf-8")

@@ -26,10 +26,9 @@ from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import free_address, free_port
-from tests.support.rendering import compile_template, render
+from tests.support.rendering import compile_template, extending, render
 from tests.support.waiting import until
 
-TEMPLATE = Path(__file__).parents[2] / "haproxy" / "haproxy.cfg.j2"
 CHECK_PATH = "/check"
 CHECK_LINE = b"PING\r\n"
 WEB = ServiceSettings(
@@ -164,7 +163,7 @@ class Proxy:
             syslog_socket=None,
             validate_timeout_s=20,
         )
-        self.source = TEMPLATE.read_text(encoding="utf-8")
+        self.source = extending()
         master = Master(HAProxySocket(self.haproxy.master_socket, deadline_s=5.0), reload_deadline_s=WITHIN_S)
         self.file = ConfigFile(self.haproxy.config, directory)
         self.installer = Installer(self.file, Checker(BINARY, 20.0), master, time.monotonic)
@@ -217,10 +216,8 @@ class Proxy:
         assert found
         return int(found[1]), int(found[2])
 
-    def replaced(self, old: str, new: str) -> None:
-        """Edit the template."""
-        assert old in self.source
-        self.source = self.source.replace(old, new)
+    def extend(self, **blocks):
+        self.source = extending(**blocks)
 
     @asynccontextmanager
     async def flow(self, question: bytes = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n") -> AsyncIterator[list[bytes]]:
@@ -453,7 +450,7 @@ async def test_state_file_is_empty_after_a_failed_reload(proxy: Proxy) -> None:
         await proxy.until(1, up=False)
         with socket.create_server((free_address(), 0)) as taken:
             address, port = taken.getsockname()
-            proxy.replaced("frontend stats\n", f"frontend other\n    bind {address}:{port}\nfrontend stats\n")
+            proxy.extend(sections=f"frontend other\n    bind {address}:{port}")
             with pytest.raises(ProxyError):
                 await proxy.reload(ill.line(1), well.line(2))
         assert proxy.file.server_state.read_text() == NO_HEALTH
@@ -466,8 +463,7 @@ async def test_edit_that_removes_the_check_keeps_no_server_down(proxy: Proxy) ->
     async with serving(ill, well):
         proxy.start(ill.line(1), well.line(2))
         await proxy.until(1, up=False)
-        proxy.replaced("default-server check inter", "default-server inter")
-        proxy.replaced(" observe layer4 error-limit {{ 1 if service.wait_for_server_s else 3 }} on-error mark-down", "")
+        proxy.extend(server_options="no-check observe none")
         assert (await proxy.reload(ill.line(1), well.line(2))).kept_down == 0
         assert (await proxy.server(1)).up
 
@@ -476,11 +472,11 @@ async def test_servers_come_up_after_an_edit_corrects_their_check(proxy: Proxy) 
     """The check used a wrong port before."""
     node, well = Node(), Node()
     async with serving(node, well):
-        proxy.replaced("default-server check inter", f"default-server check port {free_port(node.address)} inter")
+        proxy.extend(backend=f"default-server port {free_port(node.address)}")
         proxy.start(node.line(1), well.line(2))
         await proxy.until(1, up=False)
         await proxy.until(2, up=False)
-        proxy.source = TEMPLATE.read_text(encoding="utf-8")
+        proxy.extend()
         assert (await proxy.reload(node.line(1), well.line(2))).kept_down == 2
         await proxy.until(1, up=True)
 
@@ -492,7 +488,7 @@ async def test_kept_health_overrides_init_state(proxy: Proxy, state: str) -> Non
     async with serving(ill, well):
         proxy.start(ill.line(1), well.line(2))
         await proxy.until(1, up=False)
-        proxy.replaced("default-server check inter", f"default-server init-state {state} check inter")
+        proxy.extend(backend=f"default-server init-state {state}")
         if proxy.version < (3, 1):
             with pytest.raises(ConfigRefused, match="init-state"):
                 await proxy.reload(ill.line(1), well.line(2))
@@ -522,14 +518,14 @@ async def test_servers_of_the_template_are_kept_down_too(proxy: Proxy) -> None:
     async with serving(node):
         at = f"{free_address()}:9"
         own = f"\nbackend own\n    server node-1 {at} check inter 100ms\n    server node-2 {at} track own/node-1\n"
-        proxy.source += own
+        proxy.extend(sections=own)
         proxy.start(node.line(1))
 
         async def is_down() -> bool:
             return not (await proxy.server(2, "own")).up
 
         await until(is_down)
-        proxy.replaced("check inter 100ms", "check inter 10s fall 2")  # after the reload no check fails soon
+        proxy.extend(sections=own.replace("100ms", "10s fall 2"))  # after the reload no check fails soon
         assert (await proxy.reload(node.line(1))).kept_down == 1
         assert not (await proxy.server(1, "own")).up
         assert not (await proxy.server(2, "own")).up
@@ -542,7 +538,7 @@ async def test_server_that_its_agent_sets_down_stays_down_until_the_agent_sets_i
     agent.port = free_port(agent.address)
     async with serving(node, well, agent):
         # The second server has no agent: an agent that does not answer changes nothing.
-        proxy.replaced("default-server check inter", f"default-server agent-check agent-port {agent.port} check inter")
+        proxy.extend(backend=f"default-server agent-check agent-port {agent.port}")
         lines = (node.line(1), well.line(2))
         proxy.start(*lines)
         await proxy.until(1, up=False)
@@ -562,7 +558,7 @@ async def test_state_that_an_agent_has_set_holds_over_reloads(proxy: Proxy, word
     node, well = Node(), Node()  # the second server has no agent: an agent that does not answer changes nothing
     agent = WordAgent(node.address, free_port(node.address), word=word)
     option = f"agent-check agent-port {agent.port} agent-inter 100ms"
-    proxy.replaced("default-server check inter", f"default-server {option} check inter")
+    proxy.extend(backend=f"default-server {option}")
     async with serving(node, well, agent):
         lines = (node.line(1), well.line(2))
         proxy.start(*lines)
@@ -587,8 +583,7 @@ async def test_state_that_an_agent_has_set_holds_over_reloads(proxy: Proxy, word
 async def test_stopping_server_keeps_its_sticky_clients_over_a_reload(proxy: Proxy) -> None:
     """A server whose check returns 404 (`disable-on-404`) gets no new clients, but keeps those with its cookie."""
     node, well = Node(), Node()
-    proxy.replaced("    option httpchk", "    http-check disable-on-404\n    cookie SRV insert\n    option httpchk")
-    proxy.replaced(" id {{ server.id }}", " cookie c{{ server.id }} id {{ server.id }}")
+    proxy.extend(backend="http-check disable-on-404\ncookie SRV insert", server_options="cookie c{{ server.id }}")
     async with serving(node, well):
         lines = (node.line(1), well.line(2))
         proxy.start(*lines)
@@ -628,7 +623,7 @@ async def test_template_with_a_state_file_of_its_own_keeps_it(proxy: Proxy, tmp_
     async with serving(node):
         own = tmp_path / "own-state"
         own.write_text("1\n")
-        proxy.replaced("    max-spread-checks", f"    server-state-file {own}\n    max-spread-checks")
+        proxy.extend(**{"global": f"server-state-file {own}"})
         proxy.start(node.line(1))
         proxy.file.server_state.unlink()
         assert (await proxy.reload(node.line(1))).kept_down == 0

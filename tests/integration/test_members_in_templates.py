@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.balancer import Balancer
+from tests.support.rendering import extending, recipes
 from tests.support.web_server import WebServer
-from tools.generated_docs import template_with
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def test_template_makes_servers_of_another_zone_backups_by_their_tag(balancer: B
     balancer.wait_served(near, far)
     balancer.settings["services"] = [{"name": "nodes", "tags": {"zone": "[a-z0-9-]{1,16}"}}]
     balancer.write_settings()
-    balancer.edit_template(template_with("tags-of-members"))
+    balancer.edit_template(recipes()["tags-of-members"])
     balancer.until(lambda: balancer.answering() == {near.address}, "requests to stay in the zone")
     balancer.wait_converged()
     assert not line_of(balancer, near.name).endswith(" backup")
@@ -59,7 +59,7 @@ def test_template_makes_servers_of_another_zone_backups_by_their_tag(balancer: B
 
 def test_peers_section_follows_the_balancers(balancer: Balancer) -> None:
     """It has this balancer and each other one, from its join to its leave."""
-    balancer.edit_template(template_with("tables-that-balancers-share"))
+    balancer.edit_template(recipes()["tables-that-balancers-share"])
     balancer.start()
     web = balancer.add_web()
     balancer.wait_served(web)
@@ -79,9 +79,7 @@ def test_peers_section_follows_the_balancers(balancer: Balancer) -> None:
 
 def test_server_that_joins_has_the_line_of_the_template_and_not_that_of_its_neighbours(tmp_path):
     with Balancer(tmp_path) as balancer:
-        weight = "else server.weight }}"
-        standby = weight + "{{ ' backup' if server.name.endswith('standby') }}"
-        balancer.edit_template(balancer.template.read_text().replace(weight, standby))
+        balancer.edit_template(extending(server_options="{{ 'backup' if server.name.endswith('standby') }}"))
         balancer.start()
         first = balancer.add_web(name="db-0")
         balancer.wait_served(first)

@@ -1,4 +1,4 @@
-"""A site whose HAProxy template was ported from a configuration file: its members, its clients, and its counters.
+"""A balancer with the template of an example: its members, its clients, and its counters.
 
     with Site(example, directory) as site:
         first, second = site.join(server), site.join(server)
@@ -36,7 +36,6 @@ ABOVE = 8000
 MAX_ASKS = 20_000
 PAUSE_S = 0.03
 GONE_WITHIN_S = 60.0
-"""Serf takes 6 to 13 s to see that a member has crashed, and longer beside other work."""
 
 SETTLE_S = 0.5
 _SERVER = re.compile(r"^ +server (?P<name>\S+) (?P<address>\S+):(?P<port>\d+) (?P<options>.*)$")
@@ -51,8 +50,6 @@ def settings_of(example: str) -> Settings:
 
 def placed(settings: Settings, address: str) -> Settings:
     """Return the settings with all binds at this address."""
-    proxy: Mapping[str, Any] = settings.get("proxy", {})
-    binds = {"http_bind": _placed(proxy["http_bind"], address)} if "http_bind" in proxy else {}
     services = [
         {**service, "bind": _placed(service["bind"], address)} if "bind" in service else service
         for service in settings["services"]
@@ -62,7 +59,7 @@ def placed(settings: Settings, address: str) -> Settings:
         if "tls" in settings
         else {}
     )
-    return {**settings, "proxy": {**proxy, **binds}, **tls, "services": services}
+    return {**settings, **tls, "services": services}
 
 
 def _placed(binds: str, address: str) -> str:
@@ -139,6 +136,8 @@ class Site:
             key: {**self.balancer.settings.get(key, {}), **value} if isinstance(value, dict) else value
             for key, value in given.items()
         }
+        if "tls" in given:
+            self.balancer.settings["tls"]["certificates"] = str(directory / "tls")
         self.balancer.write_settings()
         self.source = (EXAMPLES / example / "haproxy.cfg.j2").read_text(encoding="utf-8")
         self.balancer.edit_template(self.source)
@@ -187,16 +186,6 @@ class Site:
     def leave(self, node: WebNode) -> None:
         """Make a member leave gracefully; return when HAProxy does not have it any more."""
         node.agent.interrupt()
-        self._remove_step(node)
-
-    def crash(self, node: WebNode) -> None:
-        """Kill a member's processes; return when HAProxy does not have it any more."""
-        if second := self._also.get(node.address):
-            second.kill()
-        node.crash()
-        self._remove_step(node)
-
-    def _remove_step(self, node: WebNode) -> None:
         name = node.name
         self.balancer.until(lambda: name not in self._names(), f"{name} to be out of HAProxy", GONE_WITHIN_S)
         node.agent.wait()

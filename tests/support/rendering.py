@@ -22,6 +22,7 @@ from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 from rosterd.settings.schema import effective_service
 from tests.support.forked_rosterd import RENDERER
+from tools.markdown import Page
 
 WHOLE_TEMPLATE = """\
 global
@@ -49,6 +50,12 @@ def block(name, lines):
 def extending(**blocks):
     """Return a template that extends the shipped one with these blocks."""
     return EXTENDS + "".join(block(name, lines) for name, lines in blocks.items())
+
+
+def recipes():
+    """Return the templates of docs/template.md by the anchors of their chapters."""
+    page = Page(Path(__file__).parents[2] / "docs" / "template.md")
+    return {each.anchor: each.text for each in page.blocks if each.language == "jinja"}
 
 
 def compile_template(source: str, label: str, parts: Iterable[Part] = ()) -> Template:

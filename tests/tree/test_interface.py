@@ -6,11 +6,15 @@ import os
 import pytest
 
 from rosterd import compat
+from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.proxy.config_text.lines import config_lines
+from rosterd.settings import Settings
 from rosterd.settings.load import variable_of
 from tests.compat import interface
 from tests.compat.releases import COMMITS, TREE, recorded
 from tests.support import forked_rosterd
 from tests.support.clean_environment import clean_environment
+from tests.support.rendering import compile_template, extending, render
 
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/upgrade.md has the remedy."""
@@ -38,6 +42,22 @@ def test_no_item_of_a_release_is_lost(present, commit):
     items = {item for item in recorded(commit) if not item.startswith("template ")}
     assert len(items) > 500
     assert sorted(items - present - CONTRADICTED) == []
+
+
+def test_shipped_template_has_its_blocks_in_their_sections():
+    places = {
+        "global": "global",
+        "defaults": "defaults",
+        "frontend": "frontend",
+        "backend": "backend",
+        "server_options": "backend",
+        "sections": "backend",
+    }
+    template = compile_template(extending(**{name: f"in-{name}" for name in places}), "t.j2")
+    settings = Settings()
+    config = render(template, "s", settings.proxy, settings.services, in_each_service(settings.services, SAMPLES))
+    found = {line.words[-1]: line.section.keyword for line in config_lines(config) if line.words[-1].startswith("in-")}
+    assert found == {f"in-{name}": section for name, section in places.items()}
 
 
 def test_templates_have_the_variables_of_all_releases(tmp_path):
