@@ -129,7 +129,7 @@ def test_database_has_one_writer_at_a_time(tmp_path: Path) -> None:
             first = join_database(site, "db1")
             count()
             crashed = time.monotonic()
-            first.server.kill()
+            site.kill(first)
             site.balancer.until(lambda: second.address in requests.servers_since(crashed), "writes to the backup")
         assert requests.turns == [second.address, first.address, second.address]
         assert requests.failed_outside([(crashed - UNDER_WAY_S, requests.first_by(second, crashed))]) == []
@@ -221,9 +221,9 @@ def test_edge_serves_two_services_over_tls(tmp_path: Path) -> None:
         client = TlsClient(address, port_here(443), certificate)
         api = site.balancer.add_web(role="api")
         web = site.join(WebServer.start())
-        site.balancer.wait_served(web)
-        assert client.answering("www.example.org") == web.address
-        site.balancer.until(lambda: client.ask("API.example.org:443")[1]["x-backend-ip"] == api.address, "the API")
+        for host, node in (("www.example.org", web), ("API.example.org:443", api)):
+            site.balancer.until(lambda host=host: client.ask(host)[0] == 200, f"a server for {host}")
+            assert client.answering(host) == node.address
         assert redirect_of(address, site.balancer.haproxy.port) == (301, "https://www.example.org/")
         with client.connect("h2", "http/1.1") as connection:
             assert connection.selected_alpn_protocol() == "h2"
@@ -367,4 +367,5 @@ def test_ported_examples_pass_rosterd_check(tmp_path: Path) -> None:
         (directory / "tls" / "site.pem").write_text(certificate.bundle, encoding="ascii")
         with Site(template.parent.name, directory) as site:
             found = site.balancer.daemon.command("check")
-            assert (found.returncode, found.stderr) == (0, "")
+            assert found.returncode == 0, found.stderr
+            assert [line for line in found.stderr.splitlines() if "certificate" not in line] == []

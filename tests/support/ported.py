@@ -183,6 +183,11 @@ class Site:
         """Give the member at this server's address a second server, which ends with the member."""
         self._also[server.address] = server
 
+    def kill(self, node: WebNode) -> None:
+        """Kill a member's servers, and leave its agent running."""
+        self._also[node.address].kill()
+        node.server.kill()
+
     def leave(self, node: WebNode) -> None:
         """Make a member leave gracefully; return when HAProxy does not have it any more."""
         node.agent.interrupt()
