@@ -193,7 +193,7 @@ class Decider:
     def _inputs(self, revision: ConfigRevision, now: float) -> tuple[ConfigRevision, PolicyInput]:
         """Return the revision bound to the current balancers, and the policy's input besides the members."""
         agent, members, haproxy = self._agent, self._membership, self._haproxy
-        revision = revision.beside(members.table, self.own_address)
+        revision = revision.beside(members.balancers, self.own_address)
         self._note_history(now)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
@@ -240,7 +240,7 @@ class Decider:
         """Return the desired state by the last good revision; None if its template fails with these members."""
         if not self._rollout.is_on_trial(outcome.blueprint):
             return outcome
-        good = self._rollout.last_good_or_candidate.beside(outcome.table, self.own_address)
+        good = self._rollout.last_good_or_candidate.beside(self._membership.balancers, self.own_address)
         last = self._stand_in
         own = good.listens_at(self._own_addresses)
         own_servers, tracked = good.template_servers, good.tracked_services

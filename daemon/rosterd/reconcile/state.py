@@ -8,12 +8,13 @@ from typing import Final
 
 from rosterd.escaping import shown_name
 from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
-from rosterd.members.table import EMPTY, Table, advance, advance_some, inherit
+from rosterd.members.table import EMPTY, ROLE, Table, advance, advance_some, inherit
 from rosterd.members.validation import TaggedService, TagRules
 from rosterd.model import (
     Address,
     AdminState,
     Change,
+    Entry,
     Member,
     MemberRecord,
     Running,
@@ -307,6 +308,18 @@ class Membership:
         self._compared: tuple[Snapshot, Sequence[MemberRecord] | None] | None = None
         """A reply that is about to be taken, with the records in which it differs from the last one."""
         self._damped = DampedMembers()
+        self._balancers = self._searched = EMPTY
+
+    @property
+    def balancers(self) -> Table:
+        """The table of the balancers alone. Every pass needs it, so only changed members are visited."""
+        entries, known = self.table.entries, self._balancers.entries
+        changed = changed_keys(self._searched.entries, entries)
+        found = {name: entries[name] for name in changed if name in entries and _is_balancer(entries[name])}
+        if found or not changed.isdisjoint(known):
+            self._balancers = replace(EMPTY, entries={name: known[name] for name in known.keys() - changed} | found)
+        self._searched = self.table
+        return self._balancers
 
     def address_of(self, raw_name: bytes) -> Address | None:
         """Return the address of the member with this name, as the agent sends it; None while that is not known."""
@@ -397,6 +410,10 @@ class Membership:
         records = snapshot.records[after]
         gone = {each.name for each in self._taken.records[before]}.difference(each.name for each in records)
         return None if gone else records
+
+
+def _is_balancer(entry: Entry) -> bool:
+    return isinstance(entry.subject, Member) and entry.subject.role == ROLE
 
 
 UNRESPONSIVE_AFTER_S = 10.0

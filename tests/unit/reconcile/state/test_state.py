@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rosterd.members.table import balancers_of
 from rosterd.model import (
     AdminState,
     Backend,
@@ -107,6 +108,14 @@ class TestMembership:
         own = ("nodes", "sorry")
         assert Membership([own]).template_servers == {own}
         assert Membership().template_servers == frozenset()
+
+    def test_table_of_balancers_follows_the_members(self) -> None:
+        members, web, lb = Membership(), record("web-1"), record("lb-1", "10.9.9.1", role="balancer")
+        moved, demoted = record("lb-1", "10.9.9.2", role="balancer"), record("lb-1", "10.9.9.2")
+        for now, records in enumerate([(web,), (web, lb), (lb,), (moved,), (demoted,), (web, lb), (web,)]):
+            members.advance(Snapshot(records, 0), now, LIMITS, served=(), services=())
+            assert balancers_of(members.balancers, None) == balancers_of(members.table, None)
+            assert "web-1" not in members.balancers.entries
 
     def test_reply_is_taken_once_and_a_newer_one_replaces_it(self) -> None:
         """Taken again, a reply would report its changes again."""
