@@ -1,44 +1,7 @@
-"""The tree of the project's exceptions, and the exit code of each branch.
+"""All exceptions of the project, and the exit code of each branch, which docs/exit-codes.md lists.
 
-    RosterdError
-    ├── SettingsError          a settings file or variable is wrong: every mistake, each with its key
-    ├── TemplateError          the template cannot be read, compiled or rendered: file and line
-    │   └── RenderFailed       the machine had no process, memory or time for it       retryable
-    ├── MembersFileError       the file given to `render --members` is not a member list
-    ├── RecordingError         a recording cannot be made, read or replayed
-    ├── SerfError
-    │   ├── SerfUnreachable    no agent, a deadline passed, the connection broke       retryable
-    │   ├── SerfOutOfStep      bytes that do not match the protocol or the request     retryable
-    │   ├── SerfRefused        the agent answered a request with an error              retryable
-    │   └── SerfAuthRefused    the agent requires another auth key                     fatal at start
-    ├── ProxyError
-    │   ├── ProxyUnreachable   a HAProxy socket is absent, hangs or breaks             retryable
-    │   ├── ProxyGarbled       HAProxy's answer cannot be parsed                       retryable
-    │   ├── ProxyBinaryError   the `haproxy` program is missing, hangs or cannot run   retryable
-    │   ├── ConfigRefused      `haproxy -c` refused a configuration                    not by itself
-    │   ├── ConfigFileError    the file or its directory cannot be written             retryable
-    │   ├── ReloadPostponed    too many old workers are alive for another reload      retryable
-    │   └── ReloadFailed       HAProxy refused to reload and kept its old worker      retryable
-    │       ├── ReloadUnproven HAProxy did not prove a reload before the deadline      retryable
-    │       ├── StartRefused   HAProxy's new worker cannot start with a configuration   not by itself
-    │       └── ProxyDied      HAProxy ended when it loaded a configuration           not by itself
-    ├── NodeError
-    │   ├── NodeIsLast         without the node, a service would have no server that answers
-    │   ├── NodeUnknown        no alive node, or several, have the name that a command was given
-    │   ├── NodeUnmoved        a node does not have the requested state
-    │   ├── NodeInUse          a balancer still has requests of the node, or does not say whether it has
-    │   └── RollStopped        a roll has stopped at a node
-    ├── KeysError              members do not have the same gossip key, or cannot get a new one
-    ├── SetupRefused           `rosterd init` cannot make this machine a balancer
-    ├── DaemonUnreachable      no daemon answers at the admin address, or it answers with an error
-    ├── DaemonTooOld           the daemon is of an earlier release, which lacks what a command needs
-    ├── StateDirUnreadable     the state directory has a newer or a damaged format version
-    ├── AdminAddressTaken      the admin address cannot be listened on
-    └── StateDirTaken          another daemon runs with the same directory
-
-Rules: raise the narrowest class; the text names the key, file, member or address, and the remedy if there is one.
-Adapters convert the exceptions of libraries to these classes, so that `except RosterdError` is enough everywhere else.
-`exit_code` is the exit code of the command line; docs/exit-codes.md lists the codes, and a test compares them.
+Raise the narrowest class. Its text names the key, file, member or address, and the remedy if there is one. Adapters
+convert the exceptions of libraries to these classes, so that `except RosterdError` is enough everywhere else.
 """
 
 from __future__ import annotations
@@ -88,7 +51,7 @@ class TemplateError(RosterdError):
 
 
 class RenderFailed(TemplateError):
-    """The process that renders did not start, ended or did not answer in time: that may be the machine's fault."""
+    """The render process did not start, exited or timed out. The machine may be at fault, so it is retried."""
 
 
 class MembersFileError(RosterdError):
@@ -98,13 +61,13 @@ class MembersFileError(RosterdError):
 
 
 class SerfError(RosterdError):
-    """The base class of errors of the Serf agent."""
+    """An error of the Serf agent. The daemon retries after each, except after `SerfAuthRefused` at start-up."""
 
     exit_code = 5
 
 
 class SerfUnreachable(SerfError):
-    """The agent does not answer, or the connection to it broke."""
+    """The agent does not respond, or the connection to it broke."""
 
 
 class SerfOutOfStep(SerfError):
@@ -120,17 +83,17 @@ class SerfAuthRefused(SerfError):
 
 
 class ProxyError(RosterdError):
-    """The base class of errors of HAProxy."""
+    """An error of HAProxy. The daemon retries, except after `ConfigRefused`, `StartRefused` and `ProxyDied`."""
 
     exit_code = 6
 
 
 class ProxyUnreachable(ProxyError):
-    """A HAProxy socket is absent, does not answer in time or breaks."""
+    """A HAProxy socket is absent, does not respond in time or breaks."""
 
 
 class ProxyGarbled(ProxyError):
-    """HAProxy's answer cannot be parsed."""
+    """HAProxy's response cannot be parsed."""
 
 
 class ProxyBinaryError(ProxyError):
@@ -150,11 +113,11 @@ class ReloadPostponed(ProxyError):
 
 
 class ReloadFailed(ProxyError):
-    """HAProxy did not complete a requested reload."""
+    """HAProxy did not complete a reload."""
 
 
 class ReloadUnproven(ReloadFailed):
-    """HAProxy neither proved nor refused a reload before the deadline."""
+    """HAProxy neither confirmed nor refused a reload before the deadline."""
 
 
 class StartRefused(ReloadFailed):
@@ -176,23 +139,23 @@ class NodeUnknown(NodeError):
 
 
 class NodeIsLast(NodeError):
-    """Without the node, a service would have no server that answers; nothing was changed."""
+    """Without the node, a service would have no healthy server; nothing was changed."""
 
 
 class NodeUnmoved(NodeError):
-    """A node did not answer, refused, or does not show the requested state."""
+    """A node did not respond, refused, or does not show the requested state."""
 
 
 class NodeInUse(NodeError):
-    """A balancer still has requests of the node when the time to wait is over, or does not say whether it has."""
+    """A balancer still has requests on the node when the wait times out, or cannot report."""
 
 
 class RollStopped(NodeError):
-    """A roll has stopped at a node; the text says in which state the node is, and how to go on."""
+    """A rolling restart has stopped; the text gives the node's state, and how to resume."""
 
 
 class DaemonUnreachable(RosterdError):
-    """No running daemon answers at the admin address, or it answers with an error."""
+    """No running daemon responds at the admin address, or it responds with an error."""
 
     exit_code = 7
 

@@ -349,7 +349,7 @@ class TestHelp:
 )
 def test_seconds_of_wait_are_optional(command, typed, wait):
     parsed = app.commands[command].make_context(command, typed.split()).params
-    assert (parsed["nodes"], parsed["wait"]) == (("a",), wait)
+    assert (parsed["names"], parsed["wait"]) == (("a",), wait)
 
 
 def test_interrupted_command_exits_with_130(node):

@@ -1,7 +1,7 @@
-"""The HTTP client with which commands read the running daemon's answers and follow its events.
+"""The HTTP client with which commands read the running daemon's responses and follow its events.
 
 It is the standard library's, which loads in a sixth of the time of aiohttp. A thread waits for the daemon, so that the
-deadline holds for the whole answer, and Ctrl-C works at any moment.
+deadline holds for the whole response, and Ctrl-C works at any moment.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from rosterd.paths import UNIX_PREFIX
 T = TypeVar("T")
 
 DEADLINE_S = 5.0
-"""Maximum time for a whole answer."""
+"""Maximum time for a whole response."""
 
 WAKE_S = 0.5
 """Maximum delay of Ctrl-C: the interpreter handles a signal that arrives just before a wait only after that wait."""
@@ -42,7 +42,7 @@ MAX_ERROR_BYTES = 500
 
 
 class Admin(Protocol):
-    """Where the daemon answers; the settings of the section `admin` are one."""
+    """The daemon's address; `AdminSettings` is one."""
 
     @property
     def listen(self) -> str:
@@ -57,33 +57,33 @@ def ask(admin: Admin, path: str) -> dict[str, Any]:
     """GET a path of the admin interface and return its JSON object.
 
     Raises:
-        DaemonUnreachable: no process answers, another program does, or the daemon answers with an error.
+        DaemonUnreachable: no process responds, another program does, or the daemon responds with an error.
         DaemonTooOld: the daemon is of an earlier release and lacks this path; also later, for a field that it lacks.
     """
     return asked(admin, path)()
 
 
 def asked(admin: Admin, path: str) -> Callable[[], dict[str, Any]]:
-    """Start a GET request, and return a function that waits for its answer. The caller can do other work meanwhile."""
-    answers = _read_aside(lambda: iter([_answer(admin, path)]))
+    """Start a GET request in the background, and return a function that waits for its response."""
+    results = _read_aside(lambda: iter([_get_json(admin, path)]))
 
-    def answer() -> dict[str, Any]:
+    def wait() -> dict[str, Any]:
         try:
-            found = _received(answers, DEADLINE_S)
+            found = _received(results, DEADLINE_S)
         except Empty:
             raise _unreachable(admin.listen, "no answer in time") from None
         if not isinstance(found, dict):
             raise DaemonUnreachable(f"rosterd at {admin.listen} answers {path} with no JSON object")
         return found
 
-    return answer
+    return wait
 
 
 def follow(admin: Admin, after: str) -> Iterator[dict[str, Any]]:
     """Yield the daemon's events after the one with the id `after`, as they come; with an empty id, new events only.
 
     Raises:
-        DaemonUnreachable: no process answers, another program does, the daemon has too many readers, or it ends the
+        DaemonUnreachable: no process responds, another program does, the daemon has too many readers, or it ends the
             stream.
     """
     events = _read_aside(lambda: _events(admin, after))
@@ -120,7 +120,7 @@ def _received(items: Queue[T | RosterdError], within_s: float) -> T:
     return item
 
 
-def _answer(admin: Admin, path: str) -> object:
+def _get_json(admin: Admin, path: str) -> object:
     try:
         with _response(admin, path, {}, DEADLINE_S) as response:
             if _is_older(version := response.headers[MARK]):
@@ -159,14 +159,14 @@ def _of_older_daemon(body: bytes, path: str, version: str) -> object:
         def __missing__(self, name: str) -> NoReturn:
             raise _too_old(version, f"the field {name}")
 
-    answer = json.loads(body, object_hook=Fields)
+    parsed = json.loads(body, object_hook=Fields)
     route, _, query = path.partition("?")
     if kind := {"/v1/status": "Status", "/v1/members": "Members"}.get(route):
-        compat.add_current_fields(kind, answer)
+        compat.add_current_fields(kind, parsed)
         # The first release ignores these parameters, and would list all rows as if they matched.
-        if parse_qs(query).keys() & {"service", "state"} and isinstance(answer, dict) and "page" not in answer:
+        if parse_qs(query).keys() & {"service", "state"} and isinstance(parsed, dict) and "page" not in parsed:
             raise _too_old(version, "filters by service and state")
-    return answer
+    return parsed
 
 
 def _too_old(version: str, missing: str) -> DaemonTooOld:
@@ -193,7 +193,7 @@ class _UnixConnection(http.client.HTTPConnection):
 
 
 class _PinnedConnection(http.client.HTTPSConnection):
-    """A connection to the holder of one certificate, whatever authority has signed it."""
+    """A TLS connection that accepts exactly one certificate, whoever signed it."""
 
     def __init__(self, listen: str, certificate_file: Path, timeout: float) -> None:
         self._expected = certificate_in(certificate_file)
@@ -220,7 +220,7 @@ def _connection(admin: Admin, timeout_s: float) -> http.client.HTTPConnection:
 def _response(
     admin: Admin, path: str, headers: Mapping[str, str], timeout_s: float
 ) -> Iterator[http.client.HTTPResponse]:
-    """GET a path; `timeout_s` limits each wait. Raises DaemonUnreachable if another program answers, or an error."""
+    """GET a path; `timeout_s` limits each wait. Raises DaemonUnreachable if another program responds, or an error."""
     with closing(_connection(admin, timeout_s)) as connection:
         connection.request("GET", path, headers=dict(headers))
         with connection.getresponse() as response:

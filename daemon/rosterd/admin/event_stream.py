@@ -6,9 +6,9 @@ query parameter `after`), then each new event. Any other request gets the newest
 - Each message has the id of its event, and one JSON object on one line as its data. A comment every few seconds keeps
   the connection alive and detects readers that are gone.
 - A reader waits for its own socket alone. A reader that is too slow misses events and gets their number; a reader that
-  reads nothing is disconnected (connections.py). The daemon waits for no reader and keeps no queue for one.
+  reads nothing is disconnected (`http/listener`). The daemon waits for no reader and keeps no queue for one.
 - The number of readers is bounded: each costs a connection and a task.
-- Readers get new events in turns (pace.py), and each event is serialized once for all readers.
+- Readers get new events under the rate limit, and each event is serialized once for all readers.
 
 The HTML standard, section "Server-sent events", defines the format.
 """
@@ -22,7 +22,7 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
-from rosterd.admin.http.connection import visitor_of
+from rosterd.admin.http.connection import client_of
 from rosterd.admin.http.contract import ALIVE_EVERY_S, STREAM
 from rosterd.admin.http.responses import JSON_HEADERS, Sender
 from rosterd.telemetry.events import MAX_EVENTS, EventBuffer, Json
@@ -40,10 +40,7 @@ _LIMIT = re.compile(r"[0-9]{1,4}")
 
 
 class EventSource:
-    """Serves the events of one history."""
-
     def __init__(self, history: EventBuffer, sender: Sender, max_readers: int) -> None:
-        """Start without readers; at most `max_readers` may follow at once."""
         self._history = history
         self._sender = sender
         self._max_readers = max_readers
@@ -55,7 +52,7 @@ class EventSource:
         if STREAM not in request.headers.get("Accept", ""):
             texts = map(self._texts.of, self._history.newest(_limit(request)))
             body = b'{"events": [' + b", ".join(texts) + b"]}"
-            return await self._sender.answer(request, body, JSON_HEADERS)
+            return await self._sender.respond(request, body, JSON_HEADERS)
         if len(self._readers) >= self._max_readers:
             raise web.HTTPServiceUnavailable(
                 text=f"{self._max_readers} readers follow already", headers={"Retry-After": "10"}
@@ -77,7 +74,7 @@ class EventSource:
         if reader is None:
             raise AssertionError("aiohttp answers each request in a task")
         self._readers.add(reader)
-        visitor_of(request).follow()
+        client_of(request).follow()
         try:
             await response.prepare(request)
             await response.write(f"retry: {RETRY_MS}\n\n".encode())
@@ -109,7 +106,6 @@ class EventSource:
             await asyncio.wait({batch})  # until the cancellation has taken effect
 
     def _message(self, event: Json) -> bytes:
-        """Return one event as a message of the stream."""
         event_id = f"id: {event['id']}\n".encode() if "id" in event else b""
         return event_id + b"data: " + self._texts.of(event) + b"\n\n"
 

@@ -35,7 +35,7 @@ Values: TypeAlias = Mapping[tuple[str, ...], float]
 """A number for each combination of the labels' values."""
 
 OldWorkers: TypeAlias = Sequence[OldWorker] | None
-"""HAProxy's old workers; None if the master does not answer."""
+"""HAProxy's old workers; None if the master does not respond."""
 
 DIGITS_OF_DIGEST = 12
 """Hexadecimal digits of a digest that become a number: Prometheus keeps 53 bits exactly."""
@@ -53,7 +53,6 @@ class MetricsCollector:
     old_workers: OldWorkers
 
     def collect(self) -> Iterator[Metric]:
-        """Yield each metric family once, as the library's collectors do."""
         yield from self.metrics.registry.collect()
         yield from PROCESS.collect()
         yield from self._now()
@@ -112,7 +111,6 @@ class Collected:
     families: Sequence[Metric]
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the metric families."""
         yield from self.families
 
 
@@ -245,8 +243,6 @@ def _gauge(name: str, text: str, values: Values, *labels: str) -> Metric:
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """A text format of metrics."""
-
     encode: Callable[[Collector], bytes]
     content_type: str
 

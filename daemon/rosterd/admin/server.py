@@ -1,27 +1,9 @@
-"""The admin interface: aiohttp inside the daemon's loop, read-only, on loopback, a unix socket, or with TLS elsewhere.
+"""The admin interface: read-only HTTP inside the daemon's event loop. openapi.json describes the routes.
 
-    /             the status page (page.py), with ?find=WORDS the servers that have these words in their line
-    /help.html    the operator's guide
-    /healthz      200 while the daemon answers
-    /readyz       200 if a complete state is in force, HAProxy answers and the member table is not stale; else 503 with
-                  the reasons. With ?service=NAME, 503 also while no server of that service serves
-    /metrics      counters and gauges for Prometheus (gauges.py)
-    /v1/status    the state of the daemon, the agent, HAProxy and all services, as JSON
-    /v1/members   the member table, as JSON
-    /v1/explain   why the node of ?node=NAME gets traffic or does not, as JSON
-    /v1/balancers all balancers, and how they differ, as JSON (balancer_view.py)
-    /v1/traffic   the traffic of the last hour, as JSON
-    /explain      the same as /v1/explain, as a page
-    /v1/events    the daemon's events, as a list or as a stream (event_stream.py)
-    /v1/openapi.json  the OpenAPI description of these paths
-
-Rules:
-
-- Every request waits for its turn (pace.py). Expensive answers are made once for all visitors (cached_answer.py).
-- A `Host` that is no address, not `localhost` and not in `admin.hosts` gets 421 (host_header.py), and so does such a
-  host in the target (`GET http://HOST/`). On a unix socket, every `Host` is accepted. An HTTP/1.0 request may have no
-  `Host`: browsers do not send HTTP/1.0.
-- Every response has `X-Rosterd-Version`, the headers that make a browser keep it from other sites, and no `Server`.
+- Every request passes a rate limiter. Expensive responses are cached for all clients, or throttled (`cache`).
+- A `Host` that is not an IP address, `localhost` or in `admin.hosts` gets 421, and so does such a host in the target
+  (`GET http://HOST/`). A unix socket accepts any host. HTTP/1.0 may omit `Host`: browsers do not send HTTP/1.0.
+- Every response has `X-Rosterd-Version`, headers that keep other sites from reading it, and no `Server`.
 """
 
 from __future__ import annotations
@@ -43,7 +25,7 @@ from rosterd.admin import page
 from rosterd.admin.cache import SingleFlight, Throttle, cached_response
 from rosterd.admin.charts import charts
 from rosterd.admin.event_stream import EventSource
-from rosterd.admin.http.connection import HEADERS, RateLimiter, visitor_of
+from rosterd.admin.http.connection import HEADERS, RateLimiter, client_of
 from rosterd.admin.http.listener import ConnectionLimits, ListenerCertificate, serving_at
 from rosterd.admin.http.responses import (
     JSON_HEADERS,
@@ -179,17 +161,17 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
     for name, value in HEADERS.items():
         response.headers.setdefault(name, value)
     response.headers.pop("Server", None)
-    if visitor_of(request).closes_after_answer:
+    if client_of(request).closes_after_response:
         response.headers["Connection"] = "close"
 
 
 def application(
-    sources: DataSources, pace: RateLimiter, hosts: Collection[str] | None, max_streams: int
+    sources: DataSources, limiter: RateLimiter, hosts: Collection[str] | None, max_streams: int
 ) -> web.Application:
     """Return the application with all routes; `hosts` are the accepted host names, None accepts any."""
-    source = EventSource(sources.history, Sender(pace), max_streams)
+    source = EventSource(sources.history, Sender(limiter), max_streams)
     shared, throttle = SharedResponses(sources), Throttle(time.monotonic)
-    app = web.Application(middlewares=[_admission(pace, hosts)])
+    app = web.Application(middlewares=[_admission(limiter, hosts)])
     app.on_response_prepare.append(_add_headers)
     app.on_shutdown.append(source.close)
     app.on_cleanup.append(shared.close)
@@ -197,8 +179,8 @@ def application(
         [
             *_small_routes(sources),
             *_explain_routes(sources, throttle),
-            *_shared_routes(sources, shared, throttle, Sender(pace)),
-            _page_route(sources, shared, throttle, Sender(pace)),
+            *_shared_routes(sources, shared, throttle, Sender(limiter)),
+            _page_route(sources, shared, throttle, Sender(limiter)),
             web.get("/v1/events", source.get, allow_head=False),  # the length of a stream is unknown
             *page.files_routes(),
         ]
@@ -209,20 +191,20 @@ def application(
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def _admission(pace: RateLimiter, hosts: Collection[str] | None) -> Middleware:
-    """Return the middleware of every request: it waits for a turn, checks the host and tracks the visitor's state."""
+def _admission(limiter: RateLimiter, hosts: Collection[str] | None) -> Middleware:
+    """Return the middleware that applies the rate limit, checks the host and tracks the connection's state."""
 
     @web.middleware
     async def admit(request: web.Request, handler: Handler) -> web.StreamResponse:
-        visitor = visitor_of(request)
-        visitor.begin(request)
+        client = client_of(request)
+        client.begin(request)
         try:
-            await pace.turn()
+            await limiter.turn()
             if hosts is not None:
                 _check_host(request, hosts)
             return await handler(request)
         finally:
-            visitor.end()
+            client.end()
 
     return admit
 
@@ -240,7 +222,7 @@ def _check_host(request: web.Request, hosts: Collection[str]) -> None:
 
 
 def _small_routes(sources: DataSources) -> list[web.RouteDef]:
-    """Return the routes whose answers are cheap and made for each request."""
+    """Return the routes that are cheap enough to need no cache."""
     description = OPENAPI.read_bytes()
 
     async def healthz(_: web.Request) -> web.Response:
@@ -253,8 +235,8 @@ def _small_routes(sources: DataSources) -> list[web.RouteDef]:
         if service is not None and service not in known:
             shown = escaped(service[:MAX_SHOWN_NAME])
             raise web.HTTPNotFound(text=f"there is no service '{shown}'; there are: {', '.join(known)}\n")
-        answer = ready_answer(report, service)
-        return web.json_response(answer, status=200 if answer["ready"] else 503)
+        result = ready_answer(report, service)
+        return web.json_response(result, status=200 if result["ready"] else 503)
 
     async def openapi(_: web.Request) -> web.Response:
         return web.Response(body=description, content_type="application/json")
@@ -282,10 +264,10 @@ def _explain_routes(sources: DataSources, throttle: Throttle) -> list[web.RouteD
 
     async def as_page(request: web.Request) -> web.Response:
         try:
-            answer, mistake = await explained(request, request.query.get("if", "")), ""
+            result, mistake = await explained(request, request.query.get("if", "")), ""
         except SettingsError as error:
-            answer, mistake = await explained(request, ""), escaped(str(error))
-        body = await asyncio.to_thread(page.render_explanation, answer, mistake)
+            result, mistake = await explained(request, ""), escaped(str(error))
+        body = await asyncio.to_thread(page.render_explanation, result, mistake)
         return web.Response(body=body, headers=page.PAGE_HEADERS)
 
     return [web.get("/v1/explain", as_json), web.get("/explain", as_page)]
@@ -294,19 +276,19 @@ def _explain_routes(sources: DataSources, throttle: Throttle) -> list[web.RouteD
 def _shared_routes(
     sources: DataSources, shared: SharedResponses, throttle: Throttle, sender: Sender
 ) -> list[web.RouteDef]:
-    """Return the routes whose answers are shared by all visitors, apart from pages of the two tables."""
+    """Return the routes whose responses are shared by all clients, apart from pages of the two tables."""
 
     def services() -> list[str]:
         return [service.name for service in sources.report().services]
 
     async def traffic(request: web.Request) -> web.StreamResponse:
-        answer = await shared.traffic.latest()
+        result = await shared.traffic.latest()
         headers = JSON_HEADERS | REVALIDATE
-        return answer.unchanged(request) or await sender.answer(request, answer.body, headers, answer.tag)
+        return result.unchanged(request) or await sender.respond(request, result.body, headers, result.tag)
 
     async def metrics(request: web.Request) -> web.StreamResponse:
         form = format_for(request.headers.get("Accept", ""))
-        return await sender.answer(request, await shared.metrics[form].latest(), {"Content-Type": form.content_type})
+        return await sender.respond(request, await shared.metrics[form].latest(), {"Content-Type": form.content_type})
 
     async def balancers(_: web.Request) -> web.Response:
         try:
@@ -323,17 +305,17 @@ def _shared_routes(
 
 
 def _page_route(sources: DataSources, shared: SharedResponses, throttle: Throttle, sender: Sender) -> web.RouteDef:
-    """Return the route of the page: shared by all visitors, apart from searches."""
+    """Return the route of the page, which is cached except for searches."""
 
     async def status_page(request: web.Request) -> web.StreamResponse:
         search = page.search_in(request.query)
         if search == wording.EVERYTHING:
-            return await sender.answer(request, await shared.page.latest(), page.PAGE_HEADERS)
+            return await sender.respond(request, await shared.page.latest(), page.PAGE_HEADERS)
         status, events = await shared.status.latest(), sources.history.newest(page.READ_EVENTS)
         charted = charts(sources.traffic_history, time.monotonic())
         beside = page.Beside(charted, balancers=shared.balancers.last())
         body = await throttle.run_in_thread(lambda: page.render_now(status, events, beside, search))
-        return await sender.answer(request, body, page.PAGE_HEADERS)
+        return await sender.respond(request, body, page.PAGE_HEADERS)
 
     return web.get("/", status_page)
 
@@ -350,7 +332,7 @@ async def serving(
     listen: str, sources: DataSources, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
 ) -> AsyncIterator[None]:
     """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails."""
-    pace = RateLimiter(time.monotonic)
-    app = application(sources, pace, _names(listen, access.hosts), limits.max_streams)
+    limiter = RateLimiter(time.monotonic)
+    app = application(sources, limiter, _names(listen, access.hosts), limits.max_streams)
     async with serving_at(listen, app, limits, access.socket_group, access.certificate):
         yield

@@ -1,4 +1,9 @@
-"""The data sources of the admin server, some of which query HAProxy on demand."""
+"""The data behind the admin interface: the daemon's report, and on-demand queries to HAProxy and other balancers.
+
+Queries to HAProxy have their own connection and a short deadline, so a hung HAProxy delays the client by that
+deadline and the control loop not at all. The result then has the reason instead of figures. Long responses are
+parsed as they arrive, some lines at a time.
+"""
 
 from __future__ import annotations
 
@@ -35,11 +40,11 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class DataSources:
-    """The sources of every answer: current report, event history, counters, traffic and old workers.
+    """The sources of every response: current report, event history, counters, traffic and old workers.
 
     `version` changes whenever anything but the ages in the report may have changed. Traffic and old workers are read
     from HAProxy when a request needs them: `traffic` that of all servers, `traffic_of` that of the servers with these
-    ids. `old_workers` is None if the master does not answer. `traffic_history` has the last hour. `balancers` asks all
+    ids. `old_workers` is None if the master does not respond. `traffic_history` has the last hour. `balancers` asks all
     balancers for their states.
     """
 
@@ -55,10 +60,9 @@ class DataSources:
 
 
 class Overviews:
-    """Makes each overview from the last one, and the first one in slices."""
+    """Updates the overview incrementally; the first one is built in slices."""
 
     def __init__(self, sources: DataSources) -> None:
-        """Start without an overview."""
         self.id = secrets.token_hex(4)
         """Distinguishes the versions of these overviews from those of an earlier process."""
         self._sources = sources
@@ -75,13 +79,13 @@ class Overviews:
 
 
 SESSIONS_WITHIN_S = 2.0
-"""The deadline of an old worker's answer, which lists all of its sessions: some tenths of a second for thousands."""
+"""The deadline of an old worker's response, which lists all of its sessions: some tenths of a second for thousands."""
 
 
 async def read_old_workers(
     master: Master, since: Callable[[], Mapping[int, float]], clock: Callable[[], float]
 ) -> tuple[OldWorker, ...] | None:
-    """Return the old workers, the oldest first; None if the master does not answer.
+    """Return the old workers, the oldest first; None if the master does not respond.
 
     `since` returns when each was first seen as an old one, `clock` is monotonic seconds.
     """
@@ -97,28 +101,20 @@ async def read_old_workers(
 
 async def _read(master: HAProxySocket, pid: int, since: float) -> OldWorker:
     try:
-        answer = await master.ask(by_master(SHOW_OLD_WORKER, pid))
-        return OldWorker(pid, since, connections_in(answer), tuple(await in_slices(sessions_in(answer))))
+        response = await master.ask(by_master(SHOW_OLD_WORKER, pid))
+        return OldWorker(pid, since, connections_in(response), tuple(await in_slices(sessions_in(response))))
     except ProxyError:
         return OldWorker(pid, since, None, None)
 
 
-# Reads the traffic figures of servers from HAProxy.
-#
-# The request uses a connection of its own and a short deadline: a HAProxy that hangs delays the caller by that deadline
-# and the controller not at all. A long answer is parsed while HAProxy still writes it, some lines at a time, so that
-# the
-# event loop runs in between. If HAProxy does not answer, the result has no figures but the reason.
-
 ANSWER_WITHIN_S = 0.5
-"""The deadline of the request."""
+"""The deadline of an on-demand query to HAProxy."""
 
 
 class TrafficReader:
-    """Reads the figures for all callers, in a small part of HAProxy's time; `clock` is monotonic seconds."""
+    """Reads traffic figures for all clients, in a bounded share of HAProxy's time."""
 
     def __init__(self, socket: HAProxySocket, clock: Callable[[], float]) -> None:
-        """Start without figures."""
         self._socket = socket
         self._clock = clock
         self._all = cached_query(partial(read_traffic, socket, clock), clock)
@@ -146,10 +142,10 @@ async def read_traffic(
     socket: HAProxySocket, clock: Callable[[], float], ids: Collection[int] | None = None
 ) -> Reading:
     """Read the figures through `socket`, of all servers or of those with these ids; `clock` is monotonic seconds."""
-    answer = TrafficAnswer()
+    response = TrafficAnswer()
     try:
-        await socket.ask_for_lines(SHOW_TRAFFIC if ids is None else traffic_of(ids), answer.read)
-        return Reading(clock(), answer.traffic(), "")
+        await socket.ask_for_lines(SHOW_TRAFFIC if ids is None else traffic_of(ids), response.read)
+        return Reading(clock(), response.traffic(), "")
     except ProxyError as error:
         return Reading(clock(), None, str(error))
 
@@ -192,19 +188,17 @@ class BalancerView:
         self._log(self._last)
         return self._last
 
-    def _log(self, answer: Balancers) -> None:
+    def _log(self, response: Balancers) -> None:
         """Log when balancers have differed for longer than gossip takes, and when they agree again."""
-        if answer["agree"] and self._have_diverged:
+        if response["agree"] and self._have_diverged:
             self._have_diverged = False
-            log.info("balancers.agreed", balancers=len(answer["balancers"]))
-        elif not self._have_diverged and (differences := lasting(answer)):
+            log.info("balancers.agreed", balancers=len(response["balancers"]))
+        elif not self._have_diverged and (differences := lasting(response)):
             self._have_diverged = True
             log.warning("balancers.diverged", differences=differences)
 
 
 class Readers(NamedTuple):
-    """Read the traffic of all servers, that of the servers with some ids, and the old workers."""
-
     traffic: Callable[[], Awaitable[Reading]]
     traffic_of: Callable[[Collection[int]], Awaitable[Reading]]
     old_workers: Callable[[], Awaitable[tuple[OldWorker, ...] | None]]
@@ -223,5 +217,5 @@ def on_demand(
 
 
 def impatient_master(proxy: ProxySettings) -> Master:
-    """Return the master with short deadlines, for requests of people: no figure is better than a long wait."""
+    """Return the master with short deadlines: for a person, a missing figure is better than a long wait."""
     return Master(HAProxySocket(proxy.master_socket, ANSWER_WITHIN_S), ANSWER_WITHIN_S)

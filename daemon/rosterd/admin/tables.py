@@ -1,4 +1,10 @@
-"""`/v1/status` and `/v1/members`, whole or in pages."""
+"""`/v1/status` and `/v1/members`, whole or in pages. With ten thousand servers, a whole response has some megabytes.
+
+- A page costs only what it shows: its rows are built, and HAProxy is queried for its servers alone. A row's JSON is
+  cached until the row changes.
+- The ETag is computed from versions, without building rows. It may change although the page does not.
+- The whole response is cached for all clients. Pages are built per request, under the throttle.
+"""
 
 from __future__ import annotations
 
@@ -24,17 +30,6 @@ from rosterd.api.schema import without_volatile
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.system.event_loop import in_slices
 
-# The answers of `/v1/status` and `/v1/members`, whole or in pages.
-#
-# With ten thousand servers, a whole answer has some megabytes. Rules:
-#
-# - A page costs what it shows: only its rows are made, and HAProxy is asked for the traffic of its servers alone. The
-#   text of a row is kept as long as the row stays the same.
-# - The ETag is made of versions, so that no row has to be made for it. It may change although the rows of the page stay
-#   the same.
-# - The whole answer is shared by all visitors. A page is made for one visitor, and after a page that took long the next
-#   one waits (`uncached_answers`).
-
 OfHAProxy: TypeAlias = tuple[Reading, OldWorkers]
 """What is read from HAProxy for the status: the traffic, and what old workers still serve."""
 
@@ -54,10 +49,7 @@ class StatusFrame:
 
 
 class StatusTable:
-    """Makes the answers of `/v1/status`."""
-
     def __init__(self, sources: DataSources, overviews: Overviews) -> None:
-        """Start without kept rows."""
         self._sources = sources
         self._overviews = overviews
         self._kept: server_rows.Kept = {}
@@ -74,12 +66,13 @@ class StatusTable:
         overview = await self._overviews.latest()
         page = status.page_of(overview, selection)
         traffic = self._sources.traffic_of(_shown_ids(overview, page))
-        return await self._answer(overview, selection, page, await asyncio.gather(traffic, self._sources.old_workers()))
+        return await self._response(
+            overview, selection, page, await asyncio.gather(traffic, self._sources.old_workers())
+        )
 
     async def whole(self, of_haproxy: OfHAProxy) -> Tagged:
-        """Return the whole answer."""
         overview = await self._overviews.latest()
-        return await self._answer(overview, EVERYTHING, status.page_of(overview), of_haproxy)
+        return await self._response(overview, EVERYTHING, status.page_of(overview), of_haproxy)
 
     async def frame(self, of_haproxy: OfHAProxy) -> StatusFrame:
         """Return the status of this moment without its servers."""
@@ -88,7 +81,7 @@ class StatusTable:
         return StatusFrame(overview, reading, fields)
 
     async def value(self, found: StatusFrame, names: Mapping[str, Iterable[str]]) -> schema.Status:
-        """Return the answer with these servers of each service."""
+        """Return the response with these servers of each service."""
         services: list[schema.Service] = []
         for service, backend in zip(found.fields["services"], found.overview.backends, strict=True):
             shown = names.get(backend.service, ())
@@ -96,7 +89,7 @@ class StatusTable:
             services.append({**service, "servers": await in_slices(row.value() for row in rows)})
         return {**found.fields, "services": services}
 
-    async def _answer(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
+    async def _response(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
         reading, old_workers = of_haproxy
         frame = status.status_frame(overview, reading, page, old_workers)
         published, services = compat.with_old_fields("Status", frame), []
@@ -115,15 +108,11 @@ class StatusTable:
 
 
 class MemberTable:
-    """Makes the answers of `/v1/members`."""
-
     def __init__(self, overviews: Overviews) -> None:
-        """Start without kept rows."""
         self._overviews = overviews
         self._kept: members.Kept = {}
 
     async def tag(self, selection: Selection) -> ETag:
-        """Return the ETag of the selected members."""
         return self._tag(await self._overviews.latest(), selection)
 
     async def page(self, selection: Selection) -> Tagged:
@@ -158,7 +147,7 @@ def _with_list(fields: Mapping[str, Any], name: str, texts: Iterable[str]) -> st
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TableRoute:
-    """One path: the tag and the text of its whole answer, which visitors share, and those of a page."""
+    """One route: the cached ETag and body of its whole response, and how to build those of a page."""
 
     path: str
     states: Collection[str]
@@ -178,7 +167,7 @@ def table_route(
             return await table.tag()
         return await throttle.run(lambda: table.page_tag(selection))
 
-    async def answer_to(selection: Selection) -> Tagged:
+    async def response_to(selection: Selection) -> Tagged:
         if selection == EVERYTHING:
             return await table.whole()
         return await throttle.run(lambda: table.page(selection))
@@ -188,10 +177,10 @@ def table_route(
             selection = selection_of(request.query, table.states, services())
             if request.if_none_match and (same := unchanged(request, await tag_for(selection))):
                 return same
-            answer = await answer_to(selection)
+            response = await response_to(selection)
         except WrongParameter as error:
             raise web.HTTPBadRequest(text=f"{error}\n") from error
         headers = JSON_HEADERS | REVALIDATE
-        return answer.unchanged(request) or await sender.answer(request, answer.body, headers, answer.tag)
+        return response.unchanged(request) or await sender.respond(request, response.body, headers, response.tag)
 
     return web.get(table.path, get)

@@ -1,9 +1,8 @@
 """`rosterd init`: makes a machine a balancer of a cluster.
 
-`obstacle` decides whether the machine can become one, `first_settings` has the questions in a terminal, and
-`balancer_setup` changes the machine, after `wheel_install` if the Debian packages are absent. An HAProxy that serves
-clients by a file of its own is not taken over: the operator stops it first. `rosterd-node` sets up the Serf agent, and
-prints its own errors.
+`obstacle` checks the preconditions, `first_settings` prompts for values, `wheel_install` stands in for the Debian
+packages, and `balancer_setup` changes the machine. An HAProxy that serves its own configuration is not taken over:
+the operator stops it first. `rosterd-node` sets up the Serf agent and prints its own errors.
 """
 
 from __future__ import annotations
@@ -48,15 +47,13 @@ OVERRIDING: Final = ("CONFIG=", "EXTRAOPTS=", "PIDFILE=")
 """Beginnings of the lines in `DEFAULTS` that take precedence over the drop-in."""
 
 ELSEWHERE: Final = ("192.0.2.1", 9)
-"""An address that no machine has: packets to it would take the default route. None is sent."""
+"""A documentation address, for finding the default route. No packet is sent."""
 
 INTERFACES: Final = Path("/sys/class/net")
 
 
 @dataclass(frozen=True, slots=True)
 class PortInUse:
-    """A port of this machine that a program listens on."""
-
     port: int
     program: str
 
@@ -173,7 +170,7 @@ def _has_ipv6_alone() -> bool:
 
 
 def _rank(address: str, interface: str, default: str) -> tuple[bool, bool, bool]:
-    """Return the sort key of an address: a bridge without the default route may have containers alone, as Docker's."""
+    """Sort bridges without the default route last: like Docker's, they may only reach containers."""
     is_private, is_default = ip_address(address).is_private, address == default
     is_bridge = (INTERFACES / interface / "bridge").exists()
     return not (is_private and is_default), is_bridge and not is_default, not is_private

@@ -37,10 +37,12 @@ POLL_S: Final = 0.1
 
 
 class BalancerSetup:
-    """One run of the steps. `undo` gets the callbacks that restore the machine; `root` is the folder of its files."""
+    """`undo` collects the callbacks that restore the machine. `config_file` is the daemon's HAProxy configuration.
+
+    `root` is the machine's root directory, `share` that of the shipped files.
+    """
 
     def __init__(self, config_file: Path, undo: ExitStack, root: Path = Path("/"), share: Path | None = None) -> None:
-        """Take the file that the daemon writes for HAProxy, and the folder of shipped files; nothing is changed yet."""
         self._config_file = config_file
         self._undo = undo
         self._packaged = share / Path(PACKAGED).name if share else root / PACKAGED
@@ -54,7 +56,7 @@ class BalancerSetup:
         return self._drop_in.exists()
 
     def haproxy_is_ours(self) -> bool:
-        """Return True if the running HAProxy has the file of the daemon."""
+        """Return whether the running HAProxy uses the daemon's configuration."""
         asked = ["systemctl", "show", "--property=MainPID", "--value", "haproxy"]
         pid = subprocess.run(asked, stdout=subprocess.PIPE, text=True, check=False).stdout.strip()  # noqa: S603
         try:
@@ -102,7 +104,7 @@ class BalancerSetup:
         _run(NODE_COMMAND, *arguments, problem="the Serf agent was not set up; its own message is above")
 
     def _prepare_haproxy(self) -> None:
-        """Have HAProxy's unit take the file of the daemon from its next start on."""
+        """Make HAProxy's unit use the daemon's configuration from its next start."""
         text = self._packaged.read_text(encoding="utf-8")
         if not self._drop_in.exists() or self._drop_in.read_text(encoding="utf-8") != text:
             is_active = _try("systemctl", "is-active", "--quiet", "haproxy")
@@ -154,7 +156,7 @@ def wait_until_ready() -> bool:
 
 
 def write_settings(path: Path, text: str) -> None:
-    """Replace a text file whole; its mode and owner stay, and so does a link to it."""
+    """Replace a text file atomically, keeping its mode, its owner and a symlink to it."""
     path = path.resolve()
     replace_file(path, text.encode(), rights_of(path, Rights(0o644)))
 

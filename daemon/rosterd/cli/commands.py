@@ -156,7 +156,7 @@ _members = click.option(
     metavar="FILE",
     help="Output of `rosterd members --json` or `serf members -format=json`; - is standard input",
 )
-_nodes = click.argument("nodes", metavar="NODE[/SERVICE]...", nargs=-1, required=True)
+_nodes = click.argument("names", metavar="NODE[/SERVICE]...", nargs=-1, required=True)
 _node_timeout = _seconds(
     "--timeout", type=_Seconds(0.1, MAX_RESPONSE_S), default=RESPONSE_S, help="Time for the nodes to respond"
 )
@@ -325,7 +325,7 @@ def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
 @_json
 def drain(
     *,
-    nodes: tuple[str, ...],
+    names: tuple[str, ...],
     settings: Path | None,
     timeout: float | None,
     wait: float,
@@ -340,18 +340,18 @@ def drain(
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE drains it in one service only. With `--wait`, return when
     the nodes are idle: no balancer has a request on them, or can still send them one.
     """
-    from rosterd.cli import node_commands, output
+    from rosterd.cli import nodes, output
 
     response_s, wait_s = _timeouts(timeout, wait)
     if close and not wait_s:
         raise click.UsageError("--close-connections needs --wait")
     if not force:
-        node_commands.refuse_unknown_services(settings, nodes)
-        node_commands.refuse_last(settings, nodes)
+        nodes.refuse_unknown_services(settings, names)
+        nodes.refuse_last(settings, names)
     show = output.print_json if as_json else output.print_states
-    node_commands.set_state(settings, nodes, "drain", response_s, show, reason)
+    nodes.set_state(settings, names, "drain", response_s, show, reason)
     if wait_s:
-        node_commands.wait_idle(settings, nodes, wait_s, skipped, close=close)
+        nodes.wait_idle(settings, names, wait_s, skipped, close=close)
     return 0
 
 
@@ -363,19 +363,19 @@ def drain(
 @_force
 @_json
 def maint(
-    *, nodes: tuple[str, ...], settings: Path | None, timeout: float, reason: str, force: bool, as_json: bool
+    *, names: tuple[str, ...], settings: Path | None, timeout: float, reason: str, force: bool, as_json: bool
 ) -> int:
     """Put nodes into maintenance on every balancer, by setting their tag `state=maint`: no requests, no health checks.
 
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes it in one service only.
     """
-    from rosterd.cli import node_commands, output
+    from rosterd.cli import nodes, output
 
     if not force:
-        node_commands.refuse_unknown_services(settings, nodes)
-        node_commands.refuse_last(settings, nodes)
+        nodes.refuse_unknown_services(settings, names)
+        nodes.refuse_last(settings, names)
     show = output.print_json if as_json else output.print_states
-    node_commands.set_state(settings, nodes, "maint", timeout, show, reason)
+    nodes.set_state(settings, names, "maint", timeout, show, reason)
     return 0
 
 
@@ -389,7 +389,7 @@ def maint(
 @_json
 def ready(
     *,
-    nodes: tuple[str, ...],
+    names: tuple[str, ...],
     settings: Path | None,
     timeout: float | None,
     wait: float,
@@ -403,14 +403,14 @@ def ready(
     the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
     slow start is over.
     """
-    from rosterd.cli import node_commands, output
+    from rosterd.cli import nodes, output
 
     response_s, wait_s = _timeouts(timeout, wait)
     show = output.print_json if as_json else output.print_states
-    node_commands.refuse_unknown_services(settings, nodes)
-    set_ready = partial(node_commands.set_state, settings, nodes, "ready", response_s, show, reason)
+    nodes.refuse_unknown_services(settings, names)
+    set_ready = partial(nodes.set_state, settings, names, "ready", response_s, show, reason)
     if wait_s:
-        node_commands.ready_and_wait(settings, nodes, wait_s, skipped, set_ready)
+        nodes.ready_and_wait(settings, names, wait_s, skipped, set_ready)
     else:
         set_ready()
     return 0
@@ -452,12 +452,11 @@ def roll(
     Each node is drained, its requests finish, the command runs, and the node returns. The next one follows when it is
     back on every balancer. The first node that does not return stops the rolling restart.
     """
-    from rosterd.cli import node_commands
-    from rosterd.cli.roll import Roll
+    from rosterd.cli.roll import Roll, roll_over
 
     tags = {tag: value for tag, _, value in (text.partition("=") for text in match or ["role=backend"])}
     steps = Roll(command, tags, after, at_most, wait, command_timeout, close)
-    node_commands.roll_over(settings, steps, skipped, is_dry_run=dry_run)
+    roll_over(settings, steps, skipped, is_dry_run=dry_run)
     return 0
 
 
@@ -652,11 +651,11 @@ def override(*, settings: Path | None, reason: str) -> int:
 
     The override lasts until the guard disengages. Exit code 1 if the guard is not engaged.
     """
-    from rosterd.cli import node_commands, queries
+    from rosterd.cli import nodes, queries
 
     code = queries.override_guard(settings)
     if code == 0:
-        node_commands.note_act(settings, "guard override", reason)
+        nodes.note_act(settings, "guard override", reason)
     return code
 
 

@@ -1,4 +1,9 @@
-"""`rosterd check`, `render` and `plan`: settings and template as they are on disk."""
+"""`rosterd check`, `render` and `plan`: try the settings and template on disk, without changing anything.
+
+Each returns its exit code. `child` is the render process, which the caller closes. The coroutines of `render` and
+`plan` return only that code: `asyncio.run` formats its task's result, which takes a third of a second for ten
+thousand servers.
+"""
 
 from __future__ import annotations
 
@@ -105,11 +110,6 @@ async def blueprint_of(loaded: Settings, settings_file: Path | None, renderer: R
     return await renderer.revision(loaded, text.template())
 
 
-# What `check` and `plan` say of the certificates for HTTPS.
-#
-# They read the folder as the daemon does, and change nothing.
-
-
 def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
     """Return warnings about the certificates that were found."""
     if not loaded.tls.is_on:
@@ -180,22 +180,13 @@ def with_shares(
 def _as_they_run(
     backend: Backend, running: Mapping[str, RunningServer], known: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[tuple[str, Server]]:
-    """Yield the servers that are not drained and whose configured weight stays, with their running weight."""
+    """Yield the undrained servers whose configured weight is unchanged, with their running weight."""
     for server in backend.servers:
         seen, row = running.get(server.name), known.get(server.name, {})
         is_same = 0 < server.weight == row.get("weight")
         if seen is not None and is_same and (seen.weight > 0 or row.get("weight_reason")):
             yield server.name, server.with_weight(seen.weight)
 
-
-# The commands that render settings and template as they are on disk with the present members: `render` and `plan`.
-#
-# The commands read the files and query the daemon and HAProxy as any other client; the daemon runs none of this. Each
-# returns its exit code. `child` is the process that renders, which the caller closes.
-#
-# Each command is one call of `asyncio.run`, which returns only a number: Python formats the result of that call, in
-# order
-# to drop the text, and for ten thousand servers that takes a third of a second.
 
 _NOW = 0.0
 """The time of every observation: a command sees one moment only."""
@@ -348,13 +339,13 @@ def _text_or_none(read: Callable[[], str | None]) -> str | None:
 
 
 Answer = Callable[[], Mapping[str, Any]]
-"""Waits for an answer of the daemon."""
+"""Waits for a response of the daemon."""
 
 
 def _asked(loaded: Settings, members_file: str | None) -> tuple[Answer, ...]:
     """Ask the daemon for its members and its status, unless a file has the members.
 
-    It answers while the template is rendered.
+    It responds while the template is rendered.
     """
     paths = ("/v1/members", "/v1/status") if members_file is None else ()
     return tuple(asked(loaded.admin, path) for path in paths)
@@ -475,7 +466,7 @@ def _warn_of_left_out(members: Iterable[tuple[str, str]]) -> None:
 
 
 AGENT_WITHIN_S = 1.0
-"""How long `check` waits for the agent; without an answer, it checks the files alone."""
+"""How long `check` waits for the agent; without a response, it checks the files alone."""
 
 
 def check(settings_file: Path | None, child: RenderChild) -> int:
@@ -512,7 +503,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
 
 
 async def _gossip_is_open(loaded: Settings) -> bool:
-    """Return True if the agent reports that gossip is not encrypted; False if it does not answer in time."""
+    """Return True if the agent reports that gossip is not encrypted; False if it does not respond in time."""
     try:
         async with asyncio.timeout(AGENT_WITHIN_S):
             encrypted = await gossip_encryption(loaded.serf.host_port, loaded.serf.plain_auth_key)

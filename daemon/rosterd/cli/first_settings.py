@@ -51,7 +51,6 @@ class Assignment:
 
     @property
     def line(self) -> str:
-        """The text of the line."""
         return f"{self.key} = {self.value}\n"
 
 

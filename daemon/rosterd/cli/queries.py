@@ -1,4 +1,9 @@
-"""The commands that query the running daemon, and how they find it."""
+"""The commands that query the running daemon over its admin interface. Each returns its exit code.
+
+They must work while the settings file is broken, when the daemon runs on its last good settings. So they read only
+two keys of `[admin]`, as written. Validating all settings loads pydantic, which takes longer than the rest of a
+query; that is done only if the daemon does not respond, since a mistake may be the cause.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +27,6 @@ from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
 from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX
 from rosterd.system.files import read_text
 
-# Where the daemon's admin interface is, read from settings that may have mistakes.
-#
-# When an edit breaks the settings file, the daemon continues with the last good settings and reports the mistake. The
-# commands that query the daemon work then too: they read two keys of the section `admin` as they are written. Checking
-# all settings loads a library that takes longer than the rest of such a command, so that happens only when the daemon
-# does not answer: the mistake may be why.
-
 
 @dataclass(frozen=True, slots=True)
 class AdminAddress:
@@ -39,7 +37,7 @@ class AdminAddress:
 
 
 def admin_of(settings_file: Path | None) -> AdminAddress:
-    """Return where the daemon answers. Raises SettingsError if the settings do not say it."""
+    """Return where the daemon responds. Raises SettingsError if the settings do not say it."""
     return _as_written(settings_file) or checked_admin_of(settings_file)
 
 
@@ -63,7 +61,7 @@ def _as_written(settings_file: Path | None) -> AdminAddress | None:
 
 
 def checked_admin_of(settings_file: Path | None) -> AdminAddress:
-    """Return where the daemon answers, and print a warning if other settings are not valid.
+    """Return where the daemon responds, and print a warning if other settings are not valid.
 
     Raises:
         SettingsError: those of the admin interface are not valid.
@@ -82,22 +80,17 @@ def checked_admin_of(settings_file: Path | None) -> AdminAddress:
     return AdminAddress(admin.listen, admin.tls_certificate_file)
 
 
-# The commands that query the running daemon; each function is the command of its name.
-#
-# The commands use the admin interface as any other client; the daemon runs none of this. Each returns its exit
-# code. The caller chooses how an answer is shown.
-
 RETRY_S = 1.0
-"""Time between two attempts to follow the events of a daemon that does not answer."""
+"""Time between two attempts to follow the events of a daemon that does not respond."""
 
 MAX_TROUBLED = 1000
-"""Number of unhealthy servers whose reasons are looked at for one line."""
+"""Number of unhealthy servers that `status --check` considers."""
 
 CRITICAL, UNKNOWN = 2, 3
 """Exit codes of monitoring plugins, beside 0 (OK) and 1 (WARNING)."""
 
 MAX_EVENTS = 1000
-"""Maximum number of events in one answer."""
+"""Maximum number of events in one response."""
 
 ACTS = frozenset(
     {
@@ -109,10 +102,9 @@ ACTS = frozenset(
         "config.candidate_rejected",
     }
 )
-"""Events of what people do: by a command, on HAProxy's socket, or in a file."""
+"""The events of the audit log: commands, manual overrides on HAProxy's socket, and file edits."""
 
 Show = Callable[[Mapping[str, Any]], None]
-"""Shows one answer or one event."""
 
 
 def members(settings_file: Path | None, selected: Mapping[str, str], show: Show) -> int:
@@ -126,9 +118,9 @@ def status(settings_file: Path | None, selected: Mapping[str, str], show: Show) 
 
     `selected` are parameters of `/v1/status`: the servers that are shown.
     """
-    answer = ask_daemon(settings_file, _path("/v1/status", selected))
-    severity = severity_of(answer)
-    show(answer)
+    response = ask_daemon(settings_file, _path("/v1/status", selected))
+    severity = severity_of(response)
+    show(response)
     return 1 if severity == CRITICAL else 0
 
 
@@ -139,33 +131,32 @@ def _path(path: str, parameters: Mapping[str, str]) -> str:
 
 def explain(settings_file: Path | None, node: str, what_if: str, show: Show) -> int:
     """Show why a node gets traffic or does not; return 1 if it does not. `what_if` is another setting, or empty."""
-    answer = ask_daemon(settings_file, _path("/v1/explain", {"node": node, "if": what_if}))
-    show(answer)
-    return 0 if answer["gets_traffic"] else 1
+    response = ask_daemon(settings_file, _path("/v1/explain", {"node": node, "if": what_if}))
+    show(response)
+    return 0 if response["gets_traffic"] else 1
 
 
 def balancers(settings_file: Path | None, show: Show) -> int:
-    """Show all balancers; return 1 unless all of them answer and serve the same servers."""
-    answer = ask_daemon(settings_file, "/v1/balancers")
-    show(answer)
-    return 0 if answer["agree"] else 1
+    """Show all balancers; return 1 unless all of them respond and serve the same servers."""
+    response = ask_daemon(settings_file, "/v1/balancers")
+    show(response)
+    return 0 if response["agree"] else 1
 
 
 def check_status(settings_file: Path | None, show: Show) -> int:
     """Show the daemon's status for a monitoring system; return its code of 0 to 3."""
     try:
-        answer = ask_daemon(settings_file, f"/v1/status?state=unhealthy&limit={MAX_TROUBLED}")
-        show(answer)
-        return severity_of(answer)
+        response = ask_daemon(settings_file, f"/v1/status?state=unhealthy&limit={MAX_TROUBLED}")
+        show(response)
+        return severity_of(response)
     except RosterdError as error:
         click.echo(f"UNKNOWN: {error}")
         return UNKNOWN
 
 
 def running_versions(settings_file: Path | None) -> Mapping[str, str | None]:
-    """Return the versions of the running daemon and of its HAProxy."""
-    answer = ask_daemon(settings_file, "/v1/status?limit=1")
-    return {"daemon": answer["version"], "haproxy": answer["haproxy"]["version"]}
+    response = ask_daemon(settings_file, "/v1/status?limit=1")
+    return {"daemon": response["version"], "haproxy": response["haproxy"]["version"]}
 
 
 def events(settings_file: Path | None, kinds: Collection[str], limit: int, show: Show) -> int:
@@ -221,11 +212,11 @@ def _newest_events(settings_file: Path | None, kinds: Collection[str], limit: in
 
 def override_guard(settings_file: Path | None) -> int:
     """Send the daemon the signal to override the isolation guard; return 1 if the guard is not engaged."""
-    answer = ask_daemon(settings_file, "/v1/status?limit=1")
-    if not answer["guard"]:
+    response = ask_daemon(settings_file, "/v1/status?limit=1")
+    if not response["guard"]:
         click.echo("rosterd: the guard is not engaged", err=True)
         return 1
-    pid = answer["pid"]
+    pid = response["pid"]
     try:
         # The daemon may run in another container: here its process id may belong to another program.
         if b"rosterd" not in Path(f"/proc/{pid}/cmdline").read_bytes():
@@ -235,16 +226,16 @@ def override_guard(settings_file: Path | None) -> int:
         raise DaemonUnreachable(
             f"rosterd cannot be signalled (process {pid}: {error.strerror}): run this beside it, as its user or root"
         ) from error
-    click.echo(f"overridden until it ends: {answer['guard']}")
+    click.echo(f"overridden until it ends: {response['guard']}")
     return 0
 
 
 def ask_daemon(settings_file: Path | None, path: str) -> dict[str, Any]:
-    """Return the daemon's answer to a path of its admin interface.
+    """Return the daemon's response to a path of its admin interface.
 
     Raises:
-        DaemonUnreachable: it does not answer.
-        SettingsError: it does not answer, and the settings of its address are not valid.
+        DaemonUnreachable: it does not respond.
+        SettingsError: it does not respond, and the settings of its address are not valid.
     """
     try:
         return ask(admin_of(settings_file), path)

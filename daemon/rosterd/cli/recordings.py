@@ -65,7 +65,7 @@ def replay(file: str, assignments: Sequence[str], show: Callable[[Mapping[str, A
         raise RecordingError(f"{label}: cannot be read: {error.strerror}") from error
     except _OF_DAMAGE as error:
         raise _damaged(label, error) from error
-    show(answer_of(result))
+    show(_json_of(result))
     return 1 if result.differences else 0
 
 
@@ -74,8 +74,7 @@ def _damaged(label: str, error: Exception) -> RecordingError:
     return RecordingError(f"{label}: a decision lacks something, or has it in another form: {cause:.300}")
 
 
-def answer_of(result: Replay) -> Mapping[str, Any]:
-    """Return the result of a replay as JSON."""
+def _json_of(result: Replay) -> Mapping[str, Any]:
     return {
         "decisions": result.decisions,
         "differences": [

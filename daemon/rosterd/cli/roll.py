@@ -20,12 +20,15 @@ import contextlib
 import os
 import shutil
 import signal
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 from rosterd.api.node_states import refusals, too_few_left
-from rosterd.cli.node_use import INTERVAL_S, AgentAccess, Waiter, announce_act
+from rosterd.cli.nodes import INTERVAL_S, AgentAccess, Waiter, announce_act, status_and_members, waiter_for
 from rosterd.errors import NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
 from rosterd.members.validation import parse_member, parse_status
 from rosterd.model import AdminState, Member, Status
@@ -42,16 +45,16 @@ TIMEOUTS = ChangeTimeouts(agent_s=3.0, nodes_s=10.0)
 
 _STOPPING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-Answers = Callable[[], tuple[Mapping[str, Any], Mapping[str, Any]]]
+ReadState = Callable[[], tuple[Mapping[str, Any], Mapping[str, Any]]]
 """Returns the daemon's status and members."""
 
 
 @dataclass(frozen=True, slots=True)
 class Roll:
-    """What is done with which nodes: those with the tags `match` whose names come after `after`.
+    """A rolling restart of the nodes with the tags `match` whose names come after `after`, `at_most` at a time.
 
-    `at_most` is the number of nodes that are out at the same time. `wait_s` is the maximum time in seconds for each
-    wait, with slow start on top; `command_s` that of the command. With `close`, connections that outlast it are closed.
+    `wait_s` limits each wait, plus slow start; with `close`, connections that outlast it are closed. `command_s`
+    limits the command.
     """
 
     command: tuple[str, ...]
@@ -63,25 +66,38 @@ class Roll:
     close: bool = False
 
     def groups(self, nodes: Sequence[str]) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
-        """Yield the nodes that are out together, each time after those that are done by then."""
+        """Yield, for each batch, the nodes that are done before it and the batch itself."""
         for begin in range(0, len(nodes), self.at_most):
             yield nodes[:begin], nodes[begin : begin + self.at_most]
 
 
-async def dry_run(roll: Roll, waiter: Waiter, answers: Answers, show_nodes: Callable[[Sequence[str]], None]) -> None:
+def roll_over(settings_file: Path | None, roll: Roll, skipped: Sequence[str], *, is_dry_run: bool) -> None:
+    """Run the command for each node while it is out of the traffic. Raises a NodeError if the roll stops."""
+    waiter, read_state = waiter_for(settings_file, skipped), partial(status_and_members, settings_file)
+    asyncio.run(dry_run(roll, waiter, read_state, _show_nodes) if is_dry_run else carry_out(roll, waiter, read_state))
+
+
+def _show_nodes(nodes: Sequence[str]) -> None:
+    sys.stdout.write("\n".join(nodes) + "\n")
+    sys.stdout.flush()
+
+
+async def dry_run(
+    roll: Roll, waiter: Waiter, read_state: ReadState, show_nodes: Callable[[Sequence[str]], None]
+) -> None:
     """Show the nodes in their order, and raise what the roll would raise before it changes anything."""
     nodes = tuple(await _nodes(roll, waiter.agent))
     show_nodes(nodes)
     await refuse_other_roll(waiter.agent.address, waiter.agent.auth_key, roll.match)
-    await _check(roll, nodes, waiter, answers)
+    await _check(roll, nodes, waiter, read_state)
 
 
-async def carry_out(roll: Roll, waiter: Waiter, answers: Answers) -> None:
+async def carry_out(roll: Roll, waiter: Waiter, read_state: ReadState) -> None:
     """Roll over the nodes.
 
     Raises:
-        RollStopped: a node did not come back, the daemon or the agent does not answer, or a signal came; the text names
-            the node to go on after.
+        RollStopped: a node did not return, the daemon or the agent is unreachable, or a signal came; the text names
+            the node to continue after.
     """
     agent = waiter.agent
     found = await _nodes(roll, agent)
@@ -91,14 +107,14 @@ async def carry_out(roll: Roll, waiter: Waiter, answers: Answers) -> None:
         return any(_matches(member, match) for member in found.values())
 
     async with roll_lock(agent.address, agent.auth_key, roll.match, overlaps, f"process {os.getpid()}") as kept:
-        await _check(roll, nodes, waiter, answers)
+        await _check(roll, nodes, waiter, read_state)
         await announce_act(agent, f"roll {len(nodes)} nodes: {' '.join(roll.command)}", "")
         with _stop_signals() as stop:
             for done, group in roll.groups(nodes):
                 if stop.is_set():
                     raise RollStopped(_progress("stopped by a signal", done, nodes))
                 try:
-                    await _restart(roll, group, waiter, answers, kept)
+                    await _restart(roll, group, waiter, read_state, kept)
                 except RosterdError as error:
                     prefix = f"{', '.join(group)}: "
                     raise RollStopped(_progress(prefix + str(error).removeprefix(prefix), done, nodes)) from error
@@ -122,9 +138,9 @@ async def _nodes(roll: Roll, agent: AgentAccess) -> Mapping[str, Member]:
     return {node: found[node] for node in sorted(found) if node > roll.after}
 
 
-async def _check(roll: Roll, nodes: Sequence[str], waiter: Waiter, answers: Answers) -> None:
+async def _check(roll: Roll, nodes: Sequence[str], waiter: Waiter, read_state: ReadState) -> None:
     """Raise a NodeError for what is known beforehand to stop the roll."""
-    status, table = await asyncio.to_thread(answers)
+    status, table = await asyncio.to_thread(read_state)
     for done, group in roll.groups(nodes):
         problems = too_few_left(status, table, group, done)
         programs = {roll.command[0].replace(PLACE, node) for node in group}
@@ -146,12 +162,12 @@ def _may_be_drained(group: Sequence[str]) -> str:
     return f"{', '.join(group)} may be drained, until `rosterd ready {' '.join(group)}`"
 
 
-async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, answers: Answers, kept: set[str]) -> None:
+async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, read_state: ReadState, kept: set[str]) -> None:
     """Take these nodes out, run the command for each, and bring back those that no operator has drained (`kept`)."""
     clock = asyncio.get_running_loop().time
     began_at = clock()
     await waiter.known(group)
-    if problems := too_few_left(*await asyncio.to_thread(answers), group):
+    if problems := too_few_left(*await asyncio.to_thread(read_state), group):
         raise NodeUnmoved("\n".join(problems))
     kept.difference_update(group)
     before = dict(zip(group, await waiter.joined(group, 0), strict=True))

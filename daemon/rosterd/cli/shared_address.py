@@ -1,4 +1,19 @@
-"""One address in front of several balancers: keepalived's configuration, and `rosterd handover`."""
+"""The virtual IP address of several balancers: keepalived's configuration, and `rosterd handover`.
+
+`rosterd init --vip` writes the configuration from the packaged one, setting the lines that begin with `$`. In a file
+that it wrote before, all other lines stay, so an operator can edit them.
+
+Moving the address resets every open connection, so a handover ends the connections first:
+
+1. HAProxy responds with `Connection: close`. Idle connections end by `timeout http-keep-alive`.
+2. nftables drops the SYN of each new connection while the last requests finish. Clients retransmit it after a
+   second.
+3. keepalived lowers its priority, because of a file that it tracks. Another balancer then ignores its
+   advertisements, and takes the address after three intervals without a valid one. Without another balancer, the
+   address stays.
+
+A handover that is interrupted before that leaves the address where it was.
+"""
 
 from __future__ import annotations
 
@@ -26,16 +41,11 @@ from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import Settings, bind_endpoints, load, split_host_port
 from rosterd.system.network import new_connections_held, open_connections, read_addresses
 
-# One address in front of several balancers, which keepalived moves from one to the other.
-#
-# `rosterd init --vip` writes keepalived's configuration from the packaged one: it sets the lines that begin with `$`. A
-# file that it has written before keeps all its other lines, so an operator can edit them.
-
 ROOT: Final = Path("/")
 PACKAGED: Final = "usr/share/rosterd/keepalived.conf"
 CONFIGURATION: Final = "etc/keepalived/keepalived.conf"
 OURS: Final = "\n$ROSTERD="
-"""Text that a configuration of `rosterd init` has, and no other one."""
+"""Marks a configuration that `rosterd init` wrote."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +171,7 @@ def _clients_endpoint(shared: SharedAddress, settings: Settings) -> str:
 
 
 def _admin_endpoint(settings: Settings) -> str:
-    """Return where rosterd answers without TLS."""
+    """Return where rosterd responds without TLS."""
     listen = settings.admin.listen
     if listen.startswith("unix:") or settings.admin.tls_certificate_file is not None:
         raise SetupRefused(
@@ -171,25 +181,11 @@ def _admin_endpoint(settings: Settings) -> str:
     return f"{host} {port}"
 
 
-# `rosterd handover`: another balancer takes the shared address, and no request fails for it.
-#
-# An address that moves resets every connection that is open. So the connections end first:
-#
-# 1. HAProxy answers each request with `Connection: close`. Idle connections end by `timeout http-keep-alive`.
-# 2. nftables drops the first packet of each new connection, and the last requests end. Clients send that packet again
-#    after a second.
-# 3. keepalived lowers its priority, because of a file that it tracks. Another balancer then ignores its advertisements,
-#    and takes the address when it has had no valid one for three intervals. Without another one, the address stays.
-#
-# A command that is stopped before that leaves the address where it was.
-#
-# `root` is the folder of a machine's files.
-
 HANDOVER: Final = "run/rosterd-handover"
 """The file that keepalived watches. It is gone after a boot."""
 
 CLOSING: Final = "experimental-mode on; set var proc.handover int({})"
-"""Has HAProxy close each connection after its answer (haproxy.cfg.j2). A reload resets it."""
+"""Has HAProxy close each connection after its response (haproxy.cfg.j2). A reload resets it."""
 
 HAPROXY_WITHIN_S: Final = 2.0
 LAST_REQUESTS_S: Final = 2.0
@@ -238,7 +234,7 @@ def _configuration(root: Path) -> str:
 
 @contextmanager
 def _connections_closing(runtime_socket: Path) -> Iterator[None]:
-    """Have HAProxy close each connection after its next answer. One that does not answer changes nothing."""
+    """Have HAProxy close each connection after its next response. One that does not respond changes nothing."""
     haproxy = HAProxySocket(runtime_socket, HAPROXY_WITHIN_S)
     with contextlib.suppress(ProxyUnreachable):
         asyncio.run(haproxy.ask(CLOSING.format(1)))
@@ -250,7 +246,7 @@ def _connections_closing(runtime_socket: Path) -> Iterator[None]:
 
 
 def _end_in_order() -> None:
-    """Have the command undo its steps also where it is stopped by SIGTERM, or its terminal goes away."""
+    """Undo the handover on SIGTERM and SIGHUP too, as on Ctrl-C."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)

@@ -40,8 +40,6 @@ _HIDDEN_FROM_UNITS: Final = re.compile(r"^/(root|home|tmp|var/tmp|run/user)/|[^\
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file to install."""
-
     path: Path
     text: str
 

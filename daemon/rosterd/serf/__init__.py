@@ -1,1 +1,1 @@
-"""Stage 1, the local Serf agent, over `serf_rpc`: subscription, seeds, anti-entropy, and the state of nodes."""
+"""The local Serf agent, through `serf_rpc`: subscription, seeds, anti-entropy, queries, node states and keys."""

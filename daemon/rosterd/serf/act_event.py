@@ -1,7 +1,6 @@
-"""The Serf user event by which every balancer learns what an operator has done, and the form of its payload. No I/O.
+"""The audit log's Serf user event, and its payload.
 
-The commands send it after their work. Serf delivers it to each member, and the daemons log it. Any member can send one,
-so it is a note for people and no proof.
+Commands send it after their work, and every daemon logs it. Any member can send one, so it is not proof.
 """
 
 from __future__ import annotations
@@ -25,10 +24,7 @@ MAX_RECEIVED: Final = 512
 
 @dataclass(frozen=True, slots=True)
 class Act:
-    """What an operator has done: `user` has run the command `act` at the agent of `node`.
-
-    `reason` is the text of the option `--reason`, or empty.
-    """
+    """An entry of the audit log: `user` ran the command `act` on `node`. `reason` may be empty."""
 
     act: str
     user: str
@@ -37,7 +33,7 @@ class Act:
 
 
 def payload_of(act: Act) -> bytes:
-    """Return the payload for an act; its longest texts are cut until it has room."""
+    """Encode an entry, truncating its longest texts until it fits."""
     texts = {key: text[:MAX_LENGTH] for key, text in asdict(act).items()}
     while len(payload := json.dumps(texts, ensure_ascii=False).encode("utf-8", "replace")) > MAX_PAYLOAD:
         longest = max(texts, key=lambda key: len(texts[key]))
@@ -46,7 +42,7 @@ def payload_of(act: Act) -> bytes:
 
 
 def act_in(payload: bytes) -> Act | None:
-    """Return the act that a payload has, in printable text; None if it has none."""
+    """Decode an entry into printable text; None if the payload is invalid."""
     try:
         found = json.loads(payload[:MAX_RECEIVED])
     except (ValueError, RecursionError):

@@ -1,4 +1,8 @@
-"""The Serf query by which a balancer asks the others for their state, and the responder to all queries."""
+"""The Serf query for the state of all balancers, and the daemon's responder to every query for balancers.
+
+The daemon responds over its agent's RPC; no handler script is involved. The JSON has short keys, because Serf limits
+a response to 1,024 bytes. Any member can forge one, so states are only displayed, never used for routing.
+"""
 
 from __future__ import annotations
 
@@ -23,17 +27,11 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-# The Serf query by which a balancer asks the others for their states, and the form of its answers.
-#
-# Each daemon answers over the RPC connection of its own agent; no handler script is involved. An answer is JSON with
-# short keys: Serf's answers have room for 1,024 bytes, of which it needs some itself. Answers come from the network,
-# and
-# any member can send one: a state is only shown to people, never used to serve.
 
 QUERY: Final = "rosterd-balancer"
 
 MAX_PAYLOAD: Final = 800
-"""Maximum length of an answer in bytes; the rest of Serf's 1,024 is for the name of the sender and the like."""
+"""Maximum length of a response in bytes; the rest of Serf's 1,024 is for the name of the sender and the like."""
 
 MAX_MEMBERS: Final = 10_000_000
 MAX_AGE_S: Final = 1e9
@@ -42,13 +40,13 @@ _WORD: Final = re.compile(r"[A-Za-z0-9._+~-]{0,64}", re.ASCII)
 """Versions, digests, and names of services."""
 
 
-class InvalidAnswer(Exception):
-    """An answer that is no state of a balancer; the text says why."""
+class InvalidPayload(Exception):
+    """A payload is malformed; the text says how."""
 
 
 def payload_of(state: BalancerState) -> bytes:
-    """Return the answer for a state, with the digests of as many services as there is room for, in order of names."""
-    answer: dict[str, object] = {
+    """Return the response for a state, with the digests of as many services as there is room for, in order of names."""
+    response: dict[str, object] = {
         "v": state.version,
         "h": state.haproxy,
         "r": state.is_ready,
@@ -56,51 +54,47 @@ def payload_of(state: BalancerState) -> bytes:
         "d": state.servers_digest,
         "a": round(state.serving_for_s, 1),
     }
-    room = MAX_PAYLOAD - len(_encoded(answer | {"s": {}, "c": 0}))
+    room = MAX_PAYLOAD - len(_encoded(response | {"s": {}, "c": 0}))
     digests: dict[str, str] = {}
     for service, digest in sorted(state.digests.items()):
         room -= len(_encoded({service: digest})) - 1  # one of its braces is the comma between two services
         if room < 0:
             break
         digests[service] = digest
-    return _encoded(answer | {"s": digests, "c": int(len(digests) < len(state.digests))})
+    return _encoded(response | {"s": digests, "c": int(len(digests) < len(state.digests))})
 
 
-def _encoded(answer: Mapping[str, object]) -> bytes:
-    return json.dumps(answer, separators=(",", ":")).encode()
+def _encoded(response: Mapping[str, object]) -> bytes:
+    return json.dumps(response, separators=(",", ":")).encode()
 
 
 def state_in(payload: bytes) -> BalancerState:
-    """Return the state that an answer has.
-
-    Raises:
-        InvalidAnswer: it has none.
-    """
+    """Parse a response. Raises InvalidPayload."""
     if len(payload) > MAX_PAYLOAD:
-        raise InvalidAnswer(f"it has {len(payload)} bytes, more than {MAX_PAYLOAD}")
+        raise InvalidPayload(f"it has {len(payload)} bytes, more than {MAX_PAYLOAD}")
     try:
-        answer = json.loads(payload)
+        response = json.loads(payload)
     except (ValueError, RecursionError):
-        raise InvalidAnswer("it is no JSON") from None
-    if not isinstance(answer, dict):
-        raise InvalidAnswer("it is no JSON object")
-    digests = answer.get("s")
+        raise InvalidPayload("it is no JSON") from None
+    if not isinstance(response, dict):
+        raise InvalidPayload("it is no JSON object")
+    digests = response.get("s")
     if not isinstance(digests, dict) or not all(_is_word(word) for pair in digests.items() for word in pair):
-        raise InvalidAnswer("its digests are no digests")
+        raise InvalidPayload("its digests are no digests")
     return BalancerState(
-        version=_word(answer, "v"),
-        haproxy=_word(answer, "h"),
-        is_ready=answer.get("r") is True,
-        members=int(_number(answer, "m", MAX_MEMBERS)),
-        servers_digest=_word(answer, "d"),
+        version=_word(response, "v"),
+        haproxy=_word(response, "h"),
+        is_ready=response.get("r") is True,
+        members=int(_number(response, "m", MAX_MEMBERS)),
+        servers_digest=_word(response, "d"),
         digests=digests,
-        serving_for_s=_number(answer, "a", MAX_AGE_S),
-        is_cut=answer.get("c") == 1,
+        serving_for_s=_number(response, "a", MAX_AGE_S),
+        is_cut=response.get("c") == 1,
     )
 
 
 def states_in(answers: Mapping[str, bytes]) -> Mapping[str, BalancerState]:
-    """Return the states in these answers; those that have none are left out."""
+    """Parse the responses, skipping invalid ones."""
     found = {name: _state_or_none(payload) for name, payload in answers.items()}
     return {name: state for name, state in found.items() if state is not None}
 
@@ -108,7 +102,7 @@ def states_in(answers: Mapping[str, bytes]) -> Mapping[str, BalancerState]:
 def _state_or_none(payload: bytes) -> BalancerState | None:
     try:
         return state_in(payload)
-    except InvalidAnswer:
+    except InvalidPayload:
         return None
 
 
@@ -116,38 +110,34 @@ def _is_word(value: object) -> bool:
     return isinstance(value, str) and _WORD.fullmatch(value) is not None
 
 
-def _word(answer: Mapping[str, object], key: str) -> str:
-    if not _is_word(value := answer.get(key)):
-        raise InvalidAnswer(f"its field {key} is no word of at most 64 letters, digits and signs")
+def _word(response: Mapping[str, object], key: str) -> str:
+    if not _is_word(value := response.get(key)):
+        raise InvalidPayload(f"its field {key} is no word of at most 64 letters, digits and signs")
     return str(value)
 
 
-def _number(answer: Mapping[str, object], key: str, maximum: float) -> float:
-    value = answer.get(key)
+def _number(response: Mapping[str, object], key: str, maximum: float) -> float:
+    value = response.get(key)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= maximum:
-        raise InvalidAnswer(f"its field {key} is no number from 0 to {maximum:g}")
+        raise InvalidPayload(f"its field {key} is no number from 0 to {maximum:g}")
     return value
 
 
-# Answers the queries that balancers and commands send to all balancers (`balancer_query`, `server_use_query`).
-#
-# It also logs what operators have done at any balancer (`act_event`).
-
 SHARE = 0.1
-"""Maximum share of the time in which queries are answered, however many there are: every member can send them."""
+"""Maximum share of the time spent responding, since every member can send queries."""
 
 MAX_REST_S = 1.0
-"""Maximum pause after an answer; it takes precedence over `SHARE`. A query that comes meanwhile is still answered
+"""Maximum pause after a response; it takes precedence over `SHARE`. A query that comes meanwhile is still answered
 within the two seconds for which its sender waits."""
 
 Answer = Callable[[bytes], Awaitable[bytes]]
 
 
 class BalancerResponder:
-    """Answers over a connection of its own to the agent whose RPC is at `address`; idle, it costs nothing.
+    """Responds to queries for balancers, and logs audit events, over its own connection to the agent.
 
-    `answers` has a function for each query: it gets the payload and returns the answer. `waits` are the first and the
-    longest time in seconds between two attempts to reach the agent.
+    `answers` maps each query to a function from payload to response. `waits` are the first and the longest
+    reconnection delay in seconds.
     """
 
     def __init__(
@@ -166,7 +156,7 @@ class BalancerResponder:
         self._rng = rng
 
     async def run(self) -> None:
-        """Answer until cancelled; the subscription reports an agent that does not answer."""
+        """Answer until cancelled; the subscription reports an agent that does not respond."""
         waits = backoff(*self._waits, self._rng.random)
         while True:
             try:
@@ -175,7 +165,7 @@ class BalancerResponder:
                         async for event in agent.stream(",".join(self._wanted())):
                             waits = backoff(*self._waits, self._rng.random)
                             if isinstance(event, QueryEvent):
-                                await self._answer(agent, event)
+                                await self._respond(agent, event)
                             elif isinstance(event, UserEvent) and (act := act_in(event.payload)) is not None:
                                 # Every member can send these too. The log has a limit for each kind of event.
                                 log.info("operator.acted", act=act.act, user=act.user, node=act.node, reason=act.reason)
@@ -187,14 +177,14 @@ class BalancerResponder:
         yield f"user:{EVENT}"
         yield from (f"query:{name}" for name in self._answers)
 
-    async def _answer(self, agent: Agent, query: QueryEvent) -> None:
+    async def _respond(self, agent: Agent, query: QueryEvent) -> None:
         clock = asyncio.get_running_loop().time
         began_at = clock()
-        with contextlib.suppress(InvalidAnswer, CommandRefused):  # no question; the query is over meanwhile
+        with contextlib.suppress(InvalidPayload, CommandRefused):  # malformed, or the query has expired
             await agent.respond(query, await self._answers[query.name](query.payload))
         await asyncio.sleep(rest_s(clock() - began_at))
 
 
 def rest_s(took_s: float) -> float:
-    """Return how long to wait after an answer that took so many seconds."""
+    """Return how long to wait after a response that took so many seconds."""
     return min(took_s * (1 / SHARE - 1), MAX_REST_S)

@@ -1,4 +1,16 @@
-"""Gossip keys: the agent's keyring file, and rotation across the cluster."""
+"""Gossip keys: the agent's keyring file (Serf's `keyring_file`), and rotation across the cluster.
+
+- A rotation has three steps: all members install the new key, all use it, all remove the old one. A step begins when
+  every alive member has completed the previous one. Until the last step members accept both keys, so neither an
+  interruption nor a hung member cuts anyone off.
+- Steps are idempotent. The new key is saved beside the keyring, which only the agent writes, before any member gets
+  it; an interrupted rotation restarts at the first step with the same key.
+- Only keys that existed at the start are removed.
+- Serf counts only alive members, so a command succeeds once a hung member is declared failed. The member list is
+  therefore read after each command, and a failed node stops the rotation.
+- A node that has left, or that the operator excludes, keeps the old key and cannot rejoin by itself; it is reported.
+- Serf reports how many members responded, not which. A query that every agent acknowledges finds the others.
+"""
 
 from __future__ import annotations
 
@@ -20,19 +32,13 @@ from rosterd.serf.rpc import record_of, serf_errors
 from rosterd.system.files import decoded, parse_json, read_regular, replace_file
 from serf_rpc import Agent, AgentUnreachable, KeyReport, KeysRefused, QueryAck, connect
 
-# The file in which this machine's agent keeps the gossip keys (Serf's `keyring_file`), and the next key beside it.
-#
-# The agent alone writes its file, each time that the keys are changed. The next key is on the disk before any member
-# gets
-# it, so that a rotation that was interrupted continues with the same key.
-
 KEY_BYTES: Final = 32
 _SHOWN_DIGITS: Final = 8
 _MAX_BYTES: Final = 1_024
 
 
 def digest_of(key: str) -> str:
-    """Return a short digest, by which people compare keys without seeing them."""
+    """Return a short digest, for comparing keys without showing them."""
     return hashlib.sha256(key.encode()).hexdigest()[:_SHOWN_DIGITS]
 
 
@@ -44,10 +50,7 @@ def _is_key(text: bytes) -> bool:
 
 
 class Keyring:
-    """The keyring of this machine's agent."""
-
     def __init__(self, path: Path) -> None:
-        """Name the file; it is not read yet."""
         self._path = path
         self._next = path.with_name(f"{path.name}.next")
 
@@ -113,24 +116,6 @@ class Keyring:
             raise KeysError(f"{path}: {error.strerror or error}") from error
 
 
-# Replaces the gossip key on all members, and lists the keys that they have.
-#
-# Rules:
-#
-# - There are three steps: all members accept the new key, all use it, all remove the old one. A step begins when every
-#   alive member has completed the one before it. Until the last step a member accepts both keys, so neither an
-#   interruption nor a member that hangs cuts off a member.
-# - Each step may be repeated, so a rotation that was interrupted begins again at the first one, with the same new key.
-# A
-#   rotation is interrupted as long as members have the new key and another one.
-# - Only keys that were there at the start are removed.
-# - Serf counts only the members that it holds for alive, so a command succeeds once a member that hangs is declared
-#   failed. The member table is therefore read after each command, and a failed node stops the rotation.
-# - A node that has left, or that the operator excludes, keeps the old key and cannot come back by itself: the caller
-# gets
-#   its name.
-# - Serf reports how many members answered, and not which: a query that each agent acknowledges finds the others.
-
 PING: Final = "_serf_ping"
 """A query that every Serf agent acknowledges."""
 
@@ -181,7 +166,7 @@ async def key_rotation(
 
 
 class KeyRotation:
-    """Commands about keys to all members, by way of one agent."""
+    """Sends key commands to all members through one agent."""
 
     def __init__(self, agent: Agent, within_s: float, without: Collection[str]) -> None:
         self._without = without
@@ -192,7 +177,7 @@ class KeyRotation:
         """Return the keys of all members.
 
         Raises:
-            KeysError: a member does not answer, or gossip is not encrypted.
+            KeysError: a member does not respond, or gossip is not encrypted.
         """
         report = await self._complete(lambda _: self._agent.list_keys(), "")
         return KeyTable(report.keys, report.nodes, away(await self._nodes()))
@@ -264,7 +249,7 @@ class KeyRotation:
             await asyncio.sleep(RETRY_S)
 
     async def _problems(self, report: KeyReport) -> list[str]:
-        """Return a line for each member that refused, and one for those that did not answer."""
+        """Return a line for each member that refused, and one for those that did not respond."""
         nodes = await self._nodes()
         names = {node.name: str(node) for node in nodes}
         problems = [f"{names.get(name, escaped(name))}: {escaped(words)}" for name, words in report.messages.items()]
@@ -295,7 +280,7 @@ def pending_key(saved: str | None, keys: Mapping[str, int]) -> str | None:
 
 
 def away(nodes: Iterable[Node]) -> tuple[str, ...]:
-    """Return the names, as people know them, of nodes that have no alive member: each start makes a new member."""
+    """Return the nodes that have no alive member; each start of an agent creates a new member."""
     alive = {node.node for node in nodes if node.is_alive}
     return tuple(dict.fromkeys(node.node for node in nodes if node.node not in alive))
 

@@ -1,13 +1,11 @@
-"""Finds the member that a name stands for: the name that people know a node by (tag `node`), or its Serf name. Pure.
-
-Rules:
+"""Finds a node by its tag `node` or its Serf name.
 
 - Only alive members are found. A node that restarts is a new member, and the old one of its name lingers for hours.
 - A name that several of them have is an error: members choose names and tags freely, and a wrong guess would leave a
   server in the traffic that an operator believes drained.
 - `NODE/SERVICE` is the node in one service alone, by its tag `state.SERVICE`; further services may follow.
 - A member whose Serf name does not parse is never served, and is not found. Other fields that do not parse do not
-  matter here: setting a state repairs one that is no word.
+  matter here: setting a state repairs an invalid one.
 """
 
 from __future__ import annotations
@@ -25,16 +23,16 @@ SHOWN: Final = 20
 """Maximum number of names that the error for an unknown name lists."""
 
 STATE: Final = "state"
-"""The tag that takes a node out of the traffic; with `.SERVICE` behind it, out of that of one service."""
+"""The tag that takes a node out of service; `state.SERVICE` does so for one service."""
 
 _ALIVE: Final = "alive"
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A member as an operator sees it: `name` is its Serf name, `node` the name that people use, `state` its tag.
+    """`name` is the Serf name, `node` the tag `node`; `state` and `service_states` are the tags `state[.SERVICE]`.
 
-    `service_states` has its tags `state.SERVICE`. `services` are those that are meant; none stands for the whole node.
+    `services` are those that the command selects; empty for the whole node.
     """
 
     name: str
@@ -49,12 +47,12 @@ class Node:
 
     @property
     def path(self) -> str:
-        """The node's name for people with the services that are meant, as in `web1/shop`."""
+        """The node with its selected services, as in `web1/shop`."""
         return "/".join((self.node, *self.services))
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The tags that set the state where it is meant."""
+        """The tags that hold the state for the selected services."""
         return tuple(f"{STATE}.{service}" for service in self.services) or (STATE,)
 
     def shows(self, state: AdminState, services: tuple[str, ...]) -> bool:
@@ -65,7 +63,6 @@ class Node:
 
     @property
     def is_alive(self) -> bool:
-        """True if it can receive a query."""
         return self.status == _ALIVE
 
 

@@ -1,8 +1,8 @@
 """Keeps two rolls over the same nodes apart, wherever in the cluster they run.
 
-A roll answers the query `QUERY` for as long as it runs, and starts only if no other one answers. So the lock ends with
+A roll answers the query `QUERY` for as long as it runs, and starts only if no other one responds. So the lock ends with
 the process, however that ends, and there is nothing to expire. The payload is JSON: the `id` of the asking roll, and
-the tags of its nodes as `match`. A roll answers, with a description for people, if one of its nodes has these tags.
+the tags of its nodes as `match`. A roll responds, with a description for people, if one of its nodes has these tags.
 Of two that start together, the lower `id` wins.
 
 An operator's drain looks like the roll's own. So `rosterd drain` tells the rolls of a node that was drained already,
@@ -82,21 +82,21 @@ async def roll_lock(
                     kept.add(node)
         return False
 
-    async def answer() -> None:
+    async def respond() -> None:
         while True:
             with contextlib.suppress(SerfError), serf_errors():
                 async with connect(address, auth_key=auth_key) as agent:
                     async for event in agent.stream(f"query:{QUERY}"):
                         if isinstance(event, QueryEvent) and objects_to(event.payload):
-                            with contextlib.suppress(CommandRefused):  # the query is over, or has an answer
+                            with contextlib.suppress(CommandRefused):  # the query is over, or has a response
                                 await agent.respond(event, description.encode()[:MAX_DESCRIPTION])
             await asyncio.sleep(ATTEMPT_S / 4)
 
-    answering = asyncio.create_task(answer())
+    responder = asyncio.create_task(respond())
     try:
         await refuse_other_roll(address, auth_key, match, own_id)
         is_held = True
         yield kept
     finally:
-        answering.cancel()
-        await asyncio.gather(answering, return_exceptions=True)
+        responder.cancel()
+        await asyncio.gather(responder, return_exceptions=True)

@@ -1,4 +1,8 @@
-"""Single calls to the Serf agent, with its values and errors converted to rosterd's."""
+"""Single calls to the Serf agent, with its values and errors converted to rosterd's.
+
+The agent handles one connection's requests in sequence, so each call has its own connection and cannot delay the
+subscription. `address` is the agent's RPC address. Every call raises a `SerfError` if it fails.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,6 @@ def serf_errors() -> Iterator[None]:
 
 
 def serf_error(error: serf_rpc.SerfRpcError) -> SerfError:
-    """Return the error of rosterd that matches an error of the Serf client."""
     match error:
         case serf_rpc.AuthRequired():
             return SerfAuthRefused("an auth key is wanted; set serf.auth_key_file or serf.auth_key")
@@ -44,25 +47,21 @@ def serf_error(error: serf_rpc.SerfRpcError) -> SerfError:
 
 
 def record_of(member: Member) -> MemberRecord:
-    """Return the record for a member of the Serf client."""
     return MemberRecord(member.raw_name, member.raw_address, member.port, member.raw_tags, member.raw_status)
 
 
 def _kept(old: MemberRecord | None, new: MemberRecord) -> MemberRecord:
-    """Return the old record if the new one says the same."""
     return old if old is not None and old == new else new
 
 
 class Snapshots:
-    """Makes snapshots. A member that has not changed keeps its record, so that snapshots are compared fast."""
+    """Builds snapshots. An unchanged member keeps its record object, so that snapshots compare fast."""
 
     def __init__(self) -> None:
-        """Start without records."""
         self._members: tuple[Member, ...] = ()
         self._records: tuple[MemberRecord, ...] = ()
 
     def of(self, table: MemberList) -> Snapshot:
-        """Return the snapshot for a table of the Serf client."""
         before, after = between_common_ends(self._members, table.members)
         known = {each.name: each for each in self._records[before]}
         changed = (_kept(known.get(member.raw_name), record_of(member)) for member in table.members[after])
@@ -71,12 +70,6 @@ class Snapshots:
         stats = table.stats
         return Snapshot(self._records, stats.health_score, stats.raw_agent, stats.encrypted)
 
-
-# Single calls to the agent, apart from the subscription.
-#
-# The agent processes the requests of one connection one after the other, so each call has its own connection and does
-# not
-# delay the subscription.
 
 CALLER_DECIDES: Final = Deadlines(reply_s=math.inf, join_s=math.inf)
 """No deadline of the client's own: one `asyncio.timeout` bounds the connection, the handshake and the call together."""
@@ -88,10 +81,10 @@ BALANCERS: Final[Mapping[str, str]] = {"role": ROLE}
 async def join(address: tuple[str, int], auth_key: str | None, endpoint: str, within: float) -> int:
     """Have the agent whose RPC is at `address` join `endpoint` (host:port); return how many nodes it reached.
 
-    This takes seconds if the node does not answer.
+    This takes seconds if the node does not respond.
 
     Raises:
-        SerfUnreachable: the agent does not answer `within` these seconds, or closes the connection.
+        SerfUnreachable: the agent does not respond `within` these seconds, or closes the connection.
         SerfAuthRefused: the agent requires another key.
         SerfRefused: no node could be reached at `endpoint`; the text is the agent's.
         SerfOutOfStep: the agent sent an unexpected reply.
@@ -108,9 +101,6 @@ async def gossip_encryption(address: tuple[str, int], auth_key: str | None) -> b
     """Ask the agent whose RPC is at `address` whether gossip is encrypted; None if it does not report that.
 
     There is no timeout; the caller has to set one.
-
-    Raises:
-        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the call failed.
     """
     with serf_errors():
         async with connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
@@ -118,11 +108,7 @@ async def gossip_encryption(address: tuple[str, int], auth_key: str | None) -> b
 
 
 async def members(address: tuple[str, int], auth_key: str | None) -> tuple[MemberRecord, ...]:
-    """Return the member table of the agent whose RPC is at `address`.
-
-    Raises:
-        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the agent did not answer with it.
-    """
+    """Return the member table of the agent whose RPC is at `address`."""
     with serf_errors():
         async with connect(address, auth_key=auth_key) as agent:
             return tuple(map(record_of, await agent.members()))
@@ -131,11 +117,7 @@ async def members(address: tuple[str, int], auth_key: str | None) -> tuple[Membe
 async def send_event(
     address: tuple[str, int], auth_key: str | None, name: str, payload: Callable[[str], bytes]
 ) -> None:
-    """Send a user event to all members; `payload` returns its content for the name of the agent's own member.
-
-    Raises:
-        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the event was not sent.
-    """
+    """Send a user event to all members; `payload` returns its content for the name of the agent's own member."""
     with serf_errors():
         async with connect(address, auth_key=auth_key) as agent:
             own = (await agent.stats()).agent
@@ -145,22 +127,19 @@ async def send_event(
 async def ask_balancers(
     address: tuple[str, int], auth_key: str | None, query: str, payload: bytes, names: Collection[str], within: float
 ) -> Mapping[str, bytes]:
-    """Send a query to the balancers with these Serf names; return the answer of each that answers `within` seconds.
+    """Send a query to the balancers with these Serf names; return the responses that arrive `within` seconds.
 
-    This takes no longer than the slowest of them needs. The first answer of a name counts.
-
-    Raises:
-        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the agent was not asked.
+    This takes no longer than the slowest of them needs. The first response of a name counts.
     """
-    answers: dict[str, bytes] = {}
+    responses: dict[str, bytes] = {}
     with serf_errors(), contextlib.suppress(TimeoutError):
         async with asyncio.timeout(2 * within), connect(address, auth_key=auth_key) as agent:
             async for record in agent.query(query, payload, within=within, tags=BALANCERS):
                 if isinstance(record, QueryAnswer) and record.sender in names:
-                    answers.setdefault(record.sender, record.payload)
-                if len(answers) == len(names):
+                    responses.setdefault(record.sender, record.payload)
+                if len(responses) == len(names):
                     break
-    return answers
+    return responses
 
 
 WITHIN_S: Final = 10.0
@@ -170,9 +149,6 @@ async def round_trips(address: tuple[str, int], auth_key: str | None, names: Ite
     """Return the times in seconds from the agent whose RPC is at `address`, without members that it has not probed.
 
     An agent with `disable_coordinates` knows none.
-
-    Raises:
-        SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the call failed.
     """
     found = dict[str, float]()
     try:

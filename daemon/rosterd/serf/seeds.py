@@ -1,4 +1,17 @@
-"""Keeps the cluster whole: rejoins missing seeds, and has the agent exchange member lists."""
+"""Repairs a split or incomplete cluster: rejoins missing seeds, and runs anti-entropy.
+
+A seed is a host and gossip port from the settings. It is missing if no alive member gossips at one of its addresses;
+the local agent counts, so a node's own seed never is. Seeds are checked regularly, because a wrong start order, a
+seed that was down or a partition can leave two halves that do not know each other. Names are resolved each time, as
+a seed may move, and a hung resolver delays no other seed. Each join first checks that its seed is still missing: the
+first success often brings in the rest. A seed's outcome is logged when it changes.
+
+Gossip can miss a member of a small cluster: one in sixty scale-ups from three to nine agents left an agent without
+the new members until its next push/pull sync, up to 30 s later, and Serf has no setting for that. Joining an
+existing member forces such a sync, in both directions over TCP, so `AntiEntropy` joins a random alive member at
+intervals. As in the agent, the interval grows with the cluster, where a sync costs more and gossip loses less. A
+failure is logged at debug level only: gossip finds out whether that member is alive.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +35,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-# Gossip endpoints, and the seeds that are missing from the cluster. Pure: `seed_joiner` resolves names and joins.
-#
-# A seed is a host with a gossip port, from the settings. It resolves to endpoints; an endpoint is missing if no alive
-# member gossips there. The local agent is a member too, so a seed that names its own node is never missing.
 
 DEFAULT_GOSSIP_PORT: Final = 7946
 
 _ALIVE: Final = b"alive"
 _MAPPED: Final = IPv6Address("::ffff:0:0").packed[:12]
-"""The first bytes of an IPv4 address in the form of an IPv6 one."""
+"""The prefix of an IPv4-mapped IPv6 address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,32 +142,16 @@ def _address(packed: bytes) -> Address | None:
     return address.ipv4_mapped or address
 
 
-# Keeps the cluster whole: regularly searches for missing seeds, and has the agent join them.
-#
-# A start in the wrong order, a seed that was down, or a network partition can leave two halves that do not know each
-# other. Rules:
-#
-# - Names are resolved each time, because a seed may move, and a name may have many addresses. A name whose resolver
-# does
-#   not answer delays no other seed.
-# - A few joins run at a time, and each first checks that its seed is still missing: the first success often brings in
-# the
-#   other seeds.
-# - The outcome for a seed is logged when it differs from the last one.
-
 AT_ONCE: Final = 4
 """Maximum number of concurrent joins: one dead seed must not delay the others, and a hundred joins would be a burst."""
 
 SNAPSHOT_POLL_S: Final = 0.1
-"""Interval of the check for the first snapshot."""
 
 
 class SeedJoiner:
-    """Joins the seeds that the table lacks, through the agent whose RPC is at `address`.
+    """Joins missing seeds every `interval` seconds.
 
-    `interval` is the time between two searches in seconds, `join_timeout` the timeout of one join in seconds, and of
-    resolving a name before it. `latest` returns the newest snapshot, None before the first; without a snapshot no seed
-    is joined.
+    `join_timeout` applies to each join, and to resolving its name. Nothing is joined while `latest` returns None.
     """
 
     def __init__(
@@ -247,32 +240,18 @@ class SeedJoiner:
         return before != outcome
 
 
-# Has the agent compare its whole member table with that of another member at intervals, for what gossip lost.
-#
-# Gossip sends each change to a few random members, a few times. In a small cluster a member may be missed: of scale-ups
-# from three to nine agents one in sixty left an agent without new members until its own next comparison, up to 30 s
-# later, and Serf has no setting for that. A join with a node that is a member already is such a comparison, in both
-# directions and over TCP. Rules:
-#
-# - One alive member at a time, chosen at random.
-# - The larger the cluster, the longer the interval, as in the agent itself: a table costs more, and gossip loses less.
-# - A refusal is logged at debug level only: gossip finds out whether that member is well.
-
 FULL_PACE_MEMBERS: Final = 32
 """Up to this many members the interval is that of the settings."""
 
 
 def pause_s(interval: float, members: int) -> float:
-    """Return the seconds until the next comparison: the interval, and once more for each doubling above 32 members."""
+    """Return the time until the next sync: the interval, and once more for each doubling above 32 members."""
     doublings = math.ceil(math.log2(max(members, FULL_PACE_MEMBERS) / FULL_PACE_MEMBERS))
     return interval * (1 + doublings)
 
 
 class AntiEntropy:
-    """Has the agent whose RPC is at `address` compare tables, every `interval` seconds in a small cluster.
-
-    `timeout` (seconds) bounds one comparison. `latest` returns the newest snapshot, None before the first.
-    """
+    """Syncs the agent's member list with a random member's, every `interval` seconds in a small cluster."""
 
     def __init__(
         self,
@@ -292,7 +271,6 @@ class AntiEntropy:
         self._rng = rng
 
     async def run(self) -> None:
-        """Compare until cancelled. After a failure the next comparison chooses a member anew."""
         while True:
             await asyncio.sleep(pause_s(self._interval, len(self._others())))
             members = self._others()  # as they are now, after the pause

@@ -1,10 +1,10 @@
 """The Serf queries that ask each balancer whether a node is idle or back, and their wire format. No I/O.
 
-`api/node_use.py` decides both; whoever asks only collects the answers. Both queries go to the members with the tag
+`api/node_use.py` decides both; whoever asks only collects the responses. Both queries go to the members with the tag
 `role=balancer`. The payload is the node's Serf name, followed by `/SERVICE` once or more for some services alone.
 
 `rosterd-server-use` changes nothing. `rosterd-close` first closes the node's connections, in the services in which the
-node is out of the traffic. The answer to both is a JSON object:
+node is out of the traffic. The response to both is a JSON object:
 
 | field | meaning |
 |---|---|
@@ -17,12 +17,12 @@ node is out of the traffic. The answer to both is a JSON object:
 | `serves`, `sessions` | whether it gets new requests, and how many are in progress; all that older releases read |
 | `error` | instead of all others: why the balancer does not know |
 
-A node is idle when every balancer answers with an empty `not_idle`. It is back when every balancer answers with an
+A node is idle when every balancer responds with an empty `not_idle`. It is back when every balancer responds with an
 empty `not_back` and a `checked_s` below the time since the command, and some balancer has `services`. Anything else is
-unknown, which is neither: silence, `error`, an answer without `not_idle` (an older release), and a balancer whose
-member has failed (`members.balancers.lost_balancers`). Queries can be lost, so ask again until a deadline.
+unknown, which is neither: silence, `error`, a response without `not_idle` (an older release), and a balancer whose
+member has failed (`members.table.lost_balancers`). Queries can be lost, so ask again until a deadline.
 
-As in `balancer_query`, any member can send an answer.
+As in `balancer_query`, any member can send a response.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from typing import Final
 
 from rosterd.members.validation import NAME
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_AGE_S, MAX_PAYLOAD, InvalidAnswer
+from rosterd.serf.balancer_query import MAX_AGE_S, MAX_PAYLOAD, InvalidPayload
 
 QUERY: Final = "rosterd-server-use"
 CLOSE: Final = "rosterd-close"
@@ -67,32 +67,31 @@ def asked_in(payload: bytes) -> tuple[str, tuple[str, ...]]:
     """Return the server and the services that a query asks for.
 
     Raises:
-        InvalidAnswer: the payload names no server.
+        InvalidPayload: the payload names no server.
     """
     server, *services = payload[: MAX_PAYLOAD + 1].decode("ascii", "replace").split("/")
     if not all(NAME.fullmatch(name) for name in (server, *services)):
-        raise InvalidAnswer("the payload names no server")
+        raise InvalidPayload("the payload names no server")
     return server, tuple(services)
 
 
 def answer_of(use: ServerUse) -> bytes:
-    """Return the answer for the use of a server."""
     fields = {key: _plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def refusal_of(reason: str) -> bytes:
-    """Return the answer of a balancer that does not know the use."""
+    """Return the response of a balancer that does not know the use."""
     return json.dumps({"error": _plain(reason)}).encode()
 
 
 def use_in(payload: bytes) -> ServerUse | Unknown:
-    """Parse an answer. Fields that a later release has added are ignored."""
+    """Parse a response. Fields that a later release has added are ignored."""
     try:
-        answer = json.loads(payload)
+        response = json.loads(payload)
     except (ValueError, RecursionError):
         return INVALID
-    match answer:
+    match response:
         case {"error": str(reason)}:
             return Unknown(_plain(reason))
         case {
@@ -107,7 +106,7 @@ def use_in(payload: bytes) -> ServerUse | Unknown:
         } if all(0 <= number <= MAX_AGE_S for number in (sessions, checked_s, services, slow_start_s)):
             reasons = _plain(not_idle), _plain(unhealthy), _plain(not_back)
             return ServerUse(serves, sessions, *reasons, checked_s, services, slow_start_s)
-        case {"serves": bool(serves), "sessions": int(sessions)} if sessions >= 0 and "not_idle" not in answer:
+        case {"serves": bool(serves), "sessions": int(sessions)} if sessions >= 0 and "not_idle" not in response:
             return Unknown("it runs an older rosterd, which cannot tell", in_use=serves or sessions > 0)
         case _:
             return INVALID

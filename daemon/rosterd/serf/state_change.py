@@ -1,4 +1,19 @@
-"""Sets the tags `state` and `state.SERVICE` of nodes, by a Serf query."""
+"""Sets the tags `state` and `state.SERVICE` of nodes, by a Serf query.
+
+Only a node's own agent can set its tags. So each node gets `QUERY` with the state and its Serf name as the payload:
+`drain web1`, or `drain web1/shop` for one service. A handler there sets the tag, or refuses another node's name, and
+responds with `OK` or the reason. Gossip then spreads the tag.
+
+- The member list decides. A node whose tag shows there is done, with or without a response, which may be lost or
+  forged. A refusal ends the wait for its node, and so does the node's departure.
+- The query may miss a node, so it is repeated until acknowledged; it is idempotent.
+- The first release's handler takes the state alone. A node that refuses the name gets that form next.
+- The new tag may miss the local agent, which then syncs with the node.
+- Each read of the member list has its own deadline, so a hung agent is not mistaken for silent nodes. Losing the
+  agent midway does not change what its list has already shown.
+
+`StateChange` does no I/O, and takes monotonic seconds as an argument; `_carry_out` drives it.
+"""
 
 from __future__ import annotations
 
@@ -28,25 +43,6 @@ if TYPE_CHECKING:
 
     from serf_rpc import Agent
 
-
-# One change of the tag `state` of some nodes, or of their tags `state.SERVICE`.
-#
-# It has the requests, the meaning of the replies, and the end. Only a node's own agent can set its tags. So each node
-# gets the query `QUERY`, with the state and the node's Serf name as the payload: `drain web1`, or `drain web1/shop` for
-# one service. A handler there sets the tag, or refuses if the name is another node's, and answers `OK` or the reason;
-# gossip then spreads the change like any other. Rules:
-#
-# - The member table decides. A node whose tag shows there is done, with or without an answer: an answer may be lost, or
-#   forged by another member. An answer that refuses ends the wait for its node, and so does the node's end.
-# - A query is gossip and may miss a node: a node that has not acknowledged it gets it again, which does no harm.
-# - The handler of the first release takes the state alone. A node that refuses the name gets that form next.
-# - The new tag is gossip too and may miss the local agent: it compares its table with that of a node whose tag is late.
-# - An agent that hangs is not mistaken for nodes that do not answer: each read of the table has a deadline of its own.
-# - Losing the agent in the middle changes nothing about what its table has shown.
-# - Time is an argument: seconds of one monotonic clock.
-#
-# Usage: until `is_over`, send the `requests` that are due, join the nodes that are `late`, and pass each message to
-# `take`, at the latest when `next_timer` is reached; then read the `outcomes`.
 
 QUERY: Final = "rosterd-state"
 OK: Final = b"ok"
@@ -105,22 +101,20 @@ NodeResult: TypeAlias = Shown | ShownBefore | NotShown
 class _Asked:
     """The progress of one node. `outcome` is None until it is known.
 
-    `due` is when the next query is due, or the next comparison once the node has received one. `endpoint` is where the
-    node gossips, None before the first table.
+    `due` is the time of the next query, or of the next sync once the node has received one. `endpoint` is its
+    gossip address, None before the first member list.
     """
 
     node: Node
     due: float
     endpoint: Endpoint | None = None
     received: bool = False
-    answered: bool = False
+    responded: bool = False
     state_only: bool = False
     outcome: NodeResult | None = None
 
 
 class StateChange:
-    """The change of these nodes to `state`, begun `now`."""
-
     def __init__(self, nodes: Sequence[Node], state: AdminState, now: float, timeouts: ChangeTimeouts) -> None:
         self._state = state
         self._began = now
@@ -182,7 +176,7 @@ class StateChange:
             case QueryAnswer(sender, payload):
                 for asked in self._of(sender):
                     self._note_received(asked, now)
-                    self._take_answer(asked, payload, now)
+                    self._take_response(asked, payload, now)
             case Members():
                 self._take_members(message, now)
             case Accepted(Command.QUERY) | QueryEnded():
@@ -223,13 +217,13 @@ class StateChange:
         if not asked.received:
             asked.received, asked.due = True, now + LATE_S
 
-    def _take_answer(self, asked: _Asked, payload: bytes, now: float) -> None:
+    def _take_response(self, asked: _Asked, payload: bytes, now: float) -> None:
         words = printable(payload.strip().removeprefix(b"error: ")[: 4 * SHOWN_LENGTH])
         is_older = words.startswith(_STATE_ONLY)
         if payload.strip() == OK:
-            asked.answered = True
+            asked.responded = True
         elif is_older and not asked.node.services:
-            if not asked.state_only:  # else this answers a repetition of the first form
+            if not asked.state_only:  # else this responses a repetition of the first form
                 asked.state_only, asked.received, asked.due = True, False, now
         else:
             remedy = OUTDATED if is_older else ""
@@ -253,7 +247,7 @@ class StateChange:
 
     def _not_shown(self, asked: _Asked) -> NotShown:
         within = f"within {self._timeouts.nodes_s:g} s"
-        if asked.answered:
+        if asked.responded:
             tag = asked.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `rosterd members`"
         elif asked.received:
@@ -296,10 +290,7 @@ async def change_state(
 
 
 async def _compare(address: tuple[str, int], auth_key: str | None, within: float, endpoint: Endpoint) -> None:
-    """Have the agent compare its member table with that of the node that gossips there.
-
-    A failure changes nothing: gossip, and the daemon's own comparisons, go on.
-    """
+    """Sync the agent's member list with a node's. A failure is harmless: gossip and anti-entropy continue."""
     with suppress(SerfError):
         await join(address, auth_key, text_of(endpoint), within)
 
@@ -319,7 +310,7 @@ async def _reached(address: tuple[str, int], auth_key: str | None, deadline: flo
     """Connect to the agent by the deadline; the error of a failure names the setting to check."""
     async with AsyncExitStack() as stack:
         try:
-            with _answer_by(deadline):
+            with _response_by(deadline):
                 async with asyncio.timeout_at(deadline):
                     agent = await stack.enter_async_context(
                         connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES)
@@ -330,13 +321,13 @@ async def _reached(address: tuple[str, int], auth_key: str | None, deadline: flo
 
 
 async def _nodes(agent: Agent, deadline: float) -> tuple[Node, ...]:
-    with _answer_by(deadline):
+    with _response_by(deadline):
         async with asyncio.timeout_at(deadline):
             return nodes_of(map(record_of, await agent.members()))
 
 
 @contextmanager
-def _answer_by(deadline: float) -> Iterator[None]:
+def _response_by(deadline: float) -> Iterator[None]:
     """Convert errors of the client, and a deadline that expires in this context, to errors of rosterd."""
     within_s = deadline - asyncio.get_running_loop().time()
     try:
@@ -375,7 +366,6 @@ class _Inbox:
         return arrived
 
     async def close(self) -> None:
-        """Cancel the pending requests."""
         tasks = tuple(self._tasks)
         for task in tasks:
             task.cancel()

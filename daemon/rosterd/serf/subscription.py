@@ -1,4 +1,13 @@
-"""The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`."""
+"""The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`.
+
+`Subscription` owns the connection and its retries, `Session` the protocol. There is one connection at a time, with
+one reader and one timer. The listener is called in the event loop, in order, and must not block; an exception from
+it ends `run`.
+
+The agent's log lines are the first sign of a join or leave, so each is normally read at once. But members control
+how many lines there are, so above `LINES_PER_S` the socket is read only once per `REST_S`. The kernel buffers them
+meanwhile; the agent would drop lines that are more than 512 behind.
+"""
 
 from __future__ import annotations
 
@@ -21,48 +30,29 @@ if TYPE_CHECKING:
     from rosterd.model import Snapshot
 
 
-# How often the agent's log lines are read when they come in storms.
-#
-# The agent logs each connection and each message of its gossip, and members choose how many they cause: without a
-# limit,
-# each line would wake the process. Rules:
-#
-# - In calm times each line is read at once: it may be the first sign of a leave or a join.
-# - Above `LINES_PER_S`, the connection is read once in `REST_S`. The kernel keeps what comes meanwhile, so that the
-# agent
-#   drops no line; it drops what is more than 512 lines behind.
-
 LINES_PER_S: Final = 200.0
 """Ten joins a second cause about a hundred lines."""
 
 MAX_LINES: Final = 100.0
-"""Lines that may come at once without a rest."""
+"""The burst size."""
 
 REST_S: Final = 0.02
 
 
 class LinePace:
-    """Counts lines. Time is an argument: seconds of one monotonic clock."""
+    """A token bucket for log lines. `now` is monotonic seconds."""
 
     def __init__(self) -> None:
-        """Start in calm times."""
         self._left = MAX_LINES
         self._at = 0.0
 
     def is_storm(self, lines: int, now: float) -> bool:
-        """Note lines that were read now; return whether the next ones can wait."""
+        """Count lines, and return whether the rate is exceeded."""
         refilled = min(MAX_LINES, self._left + (now - self._at) * LINES_PER_S)
         self._at = now
         self._left = max(-MAX_LINES, refilled - lines)
         return self._left < 0.0
 
-
-# The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`.
-#
-# Rules: `Subscription` owns the connection and its retries, `Session` owns the protocol. There is one connection at a
-# time, with one reader and one timer, and no task. The reader rests between two reads while the agent's log lines come
-# in a storm. The listener is called in the event loop, in order, and must not block; an exception that it raises ends
-# `run`.
 
 MAX_PIECE: Final = 64 * 1024
 """Bytes that are read at once. A table of 10,000 members has 1.6 MB, and takes a tenth of a second to decode."""
@@ -74,7 +64,7 @@ class SerfTiming:
 
     `poll_interval` and `members_interval` are those of `serf_rpc.rhythm.Rhythm`: a changed member is seen when its log
     line arrives, and they are for lines that are lost. `request_timeout` is the timeout of a connection
-    and of each reply; `join_timeout` is that of a join, which the agent answers only after each address has answered or
+    and of each reply; `join_timeout` is that of a join, which ends only when each address has responded or
     failed.
     """
 
@@ -87,7 +77,6 @@ class SerfTiming:
 
     @property
     def rhythm(self) -> Rhythm:
-        """The intervals and timeouts of one session."""
         return Rhythm(
             request_timeout=self.request_timeout,
             poll_interval=self.poll_interval,
@@ -96,19 +85,17 @@ class SerfTiming:
 
 
 class SerfListener(Protocol):
-    """The receiver of the subscription's events."""
-
     def snapshot_read(self, snapshot: Snapshot) -> None:
-        """Process a whole member table; it may equal the last one."""
+        """A whole member list was read; it may equal the last one."""
 
     def agent_reached(self) -> None:
-        """Process the start of a live session; its first snapshot follows at once."""
+        """A session is live; its first snapshot follows at once."""
 
     def agent_joins(self) -> None:
-        """Process the sign that the agent joins other members; the table may lack them until that has succeeded."""
+        """The agent is joining other members; its list may lack them until that succeeds."""
 
     def agent_lost(self, error: SerfError) -> None:
-        """Process a failed attempt or a broken session; the next attempt follows after a wait."""
+        """An attempt failed or a session broke; the next attempt follows after a back-off."""
 
 
 def is_fatal_at_start(error: SerfError) -> bool:
@@ -222,21 +209,17 @@ class _Binding(asyncio.BufferedProtocol):
         self._buffer = bytearray(MAX_PIECE)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the session."""
         self._transport = cast("asyncio.Transport", transport)
         self._session.open(self._loop.time())
         self._send()
 
     def get_buffer(self, _size_hint: int) -> bytearray:
-        """Return where the next piece goes."""
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Take the next piece, of this length."""
         self.data_received(bytes(memoryview(self._buffer)[:nbytes]))
 
     def data_received(self, data: bytes) -> None:
-        """Pass the data to the session, and its events to the listener."""
         now, lines = self._loop.time(), self._session.lines
         try:
             events = self._session.receive(data, now)

@@ -1,1 +1,1 @@
-"""The machine and its services: back-off, debounce, local addresses, descriptors, files, the service manager."""
+"""The operating system: event loop, files, addresses, resource limits, timing, the service manager."""

@@ -1,11 +1,7 @@
-"""Reading files with a deadline, because a mount whose server is unreachable blocks its reader without end.
+"""Reads files with a deadline, because an unreachable network mount blocks its reader forever.
 
-An adapter. Rules:
-
-- A thread reads, so the event loop never blocks.
-- One thread for each reader: while it hangs, the next request fails at once. It waits between requests, since a new
-  thread would cost more than most of them.
-- The threads are daemon threads: a hanging thread does not prevent the process from exiting.
+Each reader has one thread, which is kept between requests because starting one costs more than most reads. While it
+hangs, further requests fail at once. It is a daemon thread, so it cannot keep the process from exiting.
 """
 
 from __future__ import annotations
@@ -35,10 +31,7 @@ _PASSED_ON = (OSError, ValueError, RecursionError, RosterdError)
 
 
 class FileReader:
-    """Runs functions that read files."""
-
     def __init__(self, deadline_s: float = DEADLINE_S) -> None:
-        """Set the deadline of each request."""
         self._deadline_s = deadline_s
         self._running: _Job[Any] | None = None
         self._jobs = SimpleQueue[Callable[[], None] | None]()
@@ -87,7 +80,7 @@ def _start(target: Callable[[], None]) -> None:
 
 
 def _run_jobs(jobs: SimpleQueue[Callable[[], None] | None]) -> None:
-    """Run functions until None comes. A bug in one ends the thread, and another thread goes on."""
+    """Run jobs until None arrives. If a bug ends the thread, a new one takes over."""
     has_bug = True
     try:
         while (run := jobs.get()) is not None:
@@ -104,8 +97,6 @@ def _hang(deadline_s: float) -> str:
 
 
 class _Job(Generic[T]):
-    """One function for a thread."""
-
     def __init__(self, read: Callable[[], T], wake: Callable[[], object]) -> None:
         self._read = read
         self._wake = wake
@@ -114,7 +105,6 @@ class _Job(Generic[T]):
         self.has_ended = False
 
     def result(self) -> T:
-        """Return what the function returned, or raise what it raised."""
         if self._error is not None:
             raise self._error
         if not self._results:
@@ -122,7 +112,6 @@ class _Job(Generic[T]):
         return self._results[0]
 
     def run(self) -> None:
-        """Call the function, and wake the caller."""
         try:
             self._results.append(self._read())
         except _PASSED_ON as error:

@@ -1,4 +1,7 @@
-"""Files: bounded reads, atomic writes, change stamps and locks."""
+"""Files: bounded reads, atomic writes, change stamps and locks. docs/limits.md lists the limits.
+
+Users' text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias, cast
 
-# Text, JSON and TOML that a user supplies, read with bounded memory. docs/limits.md lists the limits.
-#
-# Text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
-
 MIB = 1024 * 1024
 STDIN = "-"
 
@@ -44,7 +43,6 @@ def _encoding(start: bytes) -> str:
 
 
 def too_large(max_bytes: int, what: str = "it") -> OSError:
-    """Return the error for input above its limit."""
     return OSError(errno.EFBIG, f"{what} is larger than {max_bytes / MIB:g} MiB")
 
 
@@ -118,11 +116,6 @@ def _shallow(parse: Callable[[str], object], text: str) -> object:
     raise ValueError(f"it is nested more than {MAX_DEPTH} levels deep")
 
 
-# Reading regular files only.
-#
-# A FIFO ends only when its writer closes it, a device may have no end, and opening a device can have effects. So only
-# regular files are opened; links are followed.
-
 MAX_BYTES = 16 * MIB
 
 _KINDS = {
@@ -135,7 +128,10 @@ _KINDS = {
 
 
 def read_regular(path: Path, max_bytes: int = MAX_BYTES) -> bytes:
-    """Return the content of a regular file; raise OSError for anything else, with its kind as `strerror`."""
+    """Return the content of a regular file, following links. Raises OSError for anything else.
+
+    A FIFO ends only when its writer closes it, and a device may never end.
+    """
     _require_regular(path.stat())  # opening a device can have effects
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(descriptor, "rb") as file:
@@ -171,26 +167,19 @@ def stamp_of(path: Path) -> Stamp:
     return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
 
-# Replacing a file in one step: a reader, a full disk or a crash finds the old content or the new one.
-#
-# The new content is written to a file of its own beside the old one, and renamed over it once it is on the disk. What a
-# crash leaves of such a file is replaced by the next one.
-
-
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """The mode of a file, and the user and group that own it; None stands for those of this process."""
+    """A file's mode, and its user and group; None stands for those of this process."""
 
     mode: int
     owner: tuple[int, int] | None = None
 
 
 PRIVATE: Final = Rights(0o600)
-"""The rights of a file that only its owner may read."""
 
 
 def rights_of(path: Path, of_new: Rights) -> Rights:
-    """Return the rights of a file, so that its next version has the same; `of_new` if it does not exist."""
+    """Return a file's mode and owner; `of_new` if it does not exist."""
     try:
         found = path.stat()
     except FileNotFoundError:
@@ -199,10 +188,9 @@ def rights_of(path: Path, of_new: Rights) -> Rights:
 
 
 def replace_file(path: Path, content: bytes, rights: Rights = PRIVATE) -> None:
-    """Write a file whole, flushed to the disk.
+    """Replace a file atomically: a reader, a full disk or a crash finds the old content or the new.
 
-    Raises:
-        OSError: the file was not written; the old one stays.
+    A temporary file left by a crash is overwritten next time. Raises OSError; the old file then stays.
     """
     candidate = write_beside(path, content, rights)
     try:
@@ -213,7 +201,7 @@ def replace_file(path: Path, content: bytes, rights: Rights = PRIVATE) -> None:
 
 
 def place_beside(path: Path) -> Path:
-    """Return where the new content of a file is written."""
+    """Return the path of a file's temporary successor."""
     return path.with_name(f".{path.name}.new")
 
 
@@ -259,7 +247,7 @@ def _set_rights(descriptor: int, rights: Rights) -> None:
 
 
 def flush(path: Path) -> None:
-    """Flush the content of a file, or the names in a directory, to the disk: it survives a power failure then."""
+    """Fsync a file or a directory."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -269,9 +257,9 @@ def flush(path: Path) -> None:
 
 @contextlib.contextmanager
 def directory_locked(path: Path) -> Iterator[None]:
-    """Have the lock until the context exits. Raises `BlockingIOError` if another process has it.
+    """Lock a directory. Raises `BlockingIOError` if another process holds the lock.
 
-    A directory that is missing or cannot be locked, as on some network file systems, is no reason not to go on.
+    A directory that is missing or cannot be locked, as on some network file systems, is not an error.
     """
     descriptor = None
     try:

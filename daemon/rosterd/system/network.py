@@ -32,16 +32,11 @@ def read_addresses() -> frozenset[Address]:
     )
 
 
-# Reports when the addresses of this machine change.
-#
-# The kernel announces each change on a netlink socket, so that an address that moves to this machine is known at once.
-# If the kernel refuses such a socket (to a unit without AF_NETLINK), one warning is logged.
-
 REREAD_S = 10.0
-"""Interval of reads without an announcement. The kernel says when announcements were lost."""
+"""Poll interval with netlink. The kernel reports lost announcements, so this is only a safeguard."""
 
 UNANNOUNCED_REREAD_S = 1.0
-"""The same where the kernel forbids announcements."""
+"""Poll interval without netlink."""
 
 MIN_INTERVAL_S = 0.05
 """Minimum time between two reads: a machine that gets a thousand addresses at once announces each of them."""
@@ -55,17 +50,20 @@ _GROUPS_OF_ADDRESSES = 0x10 | 0x100
 
 
 class LocalAddresses:
-    """Reports the addresses of this machine, at first and after each change."""
+    """Calls `take` with this machine's addresses, at first and after each change.
+
+    The kernel announces changes over netlink, so a virtual IP address that moves here is known at once. Where
+    netlink is forbidden (a unit without AF_NETLINK), the addresses are polled.
+    """
 
     def __init__(self, take: Callable[[frozenset[Address]], None], reread_s: float = REREAD_S) -> None:
-        """Start without addresses; `take` is called with them. `reread_s` is the maximum time between two reads."""
         self._take = take
         self._reread_s = reread_s
         self._found: frozenset[Address] = frozenset()
         self._is_refused = False
 
     def look(self) -> None:
-        """Read the addresses and report a change; if the kernel does not answer, keep the known ones."""
+        """Read the addresses and report a change; if the kernel does not respond, keep the known ones."""
         try:
             found = read_addresses()
         except OSError as error:
@@ -141,9 +139,9 @@ UNFINISHED: Final = frozenset({"01", "03", "04", "08", "09", "0B"})
 
 @contextmanager
 def new_connections_held(addresses: Iterable[Address], longest_s: float, nft: str) -> Iterator[None]:
-    """Drop the first packet of each new connection; the client sends it again after a second. `nft` is the program.
+    """Drop the SYN of each new connection; clients retransmit it after a second. `nft` is the program.
 
-    The kernel ends this soon after `longest_s`, also if this program is killed.
+    The kernel ends this soon after `longest_s`, even if this process is killed.
     """
     rules, seconds = f"table {TABLE}\ndelete table {TABLE}\n", math.ceil(longest_s) + 1
     for address in addresses:

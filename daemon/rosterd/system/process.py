@@ -12,26 +12,21 @@ either; for such a program, 0 means no limit."""
 
 
 def forbid_core_dumps() -> None:
-    """Have the kernel write no core dump of this process, nor of the programs that it starts from now on."""
+    """Disable core dumps of this process and its future children."""
     _, hard = getrlimit(RLIMIT_CORE)
     setrlimit(
         RLIMIT_CORE, (_NEITHER_FILE_NOR_PIPE if hard == RLIM_INFINITY else min(hard, _NEITHER_FILE_NOR_PIPE), hard)
     )
 
 
-# The limit of open descriptors, and the part of it that clients of the admin interface may use.
-#
-# Each connection of the admin interface takes a descriptor. The daemon reserves some for its own work: the agent,
-# HAProxy's sockets, files, `haproxy -c`. The clients share the rest.
-
 RESERVED = 40
-"""Descriptors for the daemon's own work: twice what it was seen to have open, 12 at rest and 19 while it reloads."""
+"""Descriptors that admin clients may not use: twice the daemon's own peak (12 at rest, 19 during a reload)."""
 
 
 def raise_limit(wanted: int) -> int:
-    """Raise the soft limit to `wanted` descriptors, or to the hard limit; return the limit that is in force.
+    """Raise the soft descriptor limit to `wanted`, or to the hard limit, and return it.
 
-    The limit is raised no further, because the programs that the daemon starts inherit it.
+    It is raised no further, because child processes inherit it.
     """
     soft, hard = getrlimit(RLIMIT_NOFILE)
     if soft == RLIM_INFINITY or soft >= wanted:
@@ -41,7 +36,7 @@ def raise_limit(wanted: int) -> int:
     return soft
 
 
-def left_for_visitors(limit: int, wanted: int, least: int) -> int:
+def left_for_clients(limit: int, wanted: int, least: int) -> int:
     """Return the maximum of client connections under this limit: `wanted`, or what the daemon does not reserve."""
     return max(least, min(wanted, limit - RESERVED))
 

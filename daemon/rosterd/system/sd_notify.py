@@ -18,8 +18,6 @@ _MICROSECONDS = 1_000_000
 
 
 class Notifier:
-    """Sends the daemon's state to the service manager."""
-
     def __init__(self, environ: Mapping[str, str], pid: int, clock: Callable[[], float]) -> None:
         """Take address and deadline from the environment of the process `pid`; `clock` is monotonic seconds."""
         self._address = _address(environ.get("NOTIFY_SOCKET", ""))
@@ -30,7 +28,7 @@ class Notifier:
         self._status = ""
 
     def ready(self) -> None:
-        """Report that the first complete state is in force, or that settings were read again."""
+        """Report that the first complete state is applied, or that settings were reloaded."""
         self._enter("READY=1")
 
     def reloading(self) -> None:
@@ -38,7 +36,6 @@ class Notifier:
         self._enter(f"RELOADING=1\nMONOTONIC_USEC={int(self._clock() * _MICROSECONDS)}")
 
     def stopping(self) -> None:
-        """Report that the daemon is stopping."""
         self._enter("STOPPING=1")
 
     def status(self, text: str) -> None:

@@ -5,21 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-# Debounce: act after a quiet time, within a maximum delay, and not before a minimum interval has passed.
-#
-# Pure: every method takes `now` (monotonic seconds); only the caller reads a clock. Three rules determine `due_at`:
-#
-# - quiet time: the action is due when no request has come for `debounce_s`; each `request` moves this;
-# - maximum delay: the first request sets a limit of `max_delay_s`, which later requests do not move;
-# - minimum interval: at least `min_interval_s` lie between two actions, so that a burst does not cause many of them.
-#
-# `request_now` makes the action due at once, whatever these rules say: for the first complete state, and to undo a
-# reload.
-
 
 @dataclass(frozen=True, slots=True)
 class DebounceTimes:
-    """The quiet time, maximum delay and minimum interval in seconds; with `debounce_s` 0 the first request acts."""
+    """With `debounce_s` 0, the first request acts."""
 
     debounce_s: float
     max_delay_s: float
@@ -27,10 +16,12 @@ class DebounceTimes:
 
 
 class Debounce:
-    """One debounced action."""
+    """An action that is due `debounce_s` after the last request, but at most `max_delay_s` after the first.
+
+    Two actions are at least `min_interval_s` apart. `now` is monotonic seconds.
+    """
 
     def __init__(self, pace: DebounceTimes) -> None:
-        """Start without a pending action."""
         self.pace = pace
         self._first: float | None = None
         self._last = 0.0
@@ -51,28 +42,25 @@ class Debounce:
         return max(due, self._fired + self.pace.min_interval_s)
 
     def request(self, now: float) -> None:
-        """Request the action, because something that it depends on has changed."""
         if self._first is None:
             self._first = now
         self._last = now
 
     def request_now(self, now: float) -> None:
-        """Request the action without waiting for a quiet time."""
+        """Make the action due at once, ignoring all three times: for the first complete state, and for a rollback."""
         self.request(now)
         self._is_immediate = True
 
     def is_due(self, now: float) -> bool:
-        """Return whether the action is due."""
         due = self.due_at
         return due is not None and due <= now
 
     def fired(self, now: float) -> None:
-        """Note that the action was taken or tried: none is pending any more, and the minimum interval starts."""
+        """Record an attempt: nothing is pending any more, and the minimum interval starts."""
         self.cancel()
         self._fired = now
 
     def cancel(self) -> None:
-        """Cancel a pending action that is no longer needed."""
         self._first = None
         self._is_immediate = False
 

@@ -8,7 +8,6 @@ from functools import cache
 
 @cache
 def unverified_tls() -> ssl.SSLContext:
-    """Return the settings of such a client."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

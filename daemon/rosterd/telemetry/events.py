@@ -1,4 +1,4 @@
-"""Log events: rate limits, grouping, and the buffer behind `/v1/events`."""
+"""Log events: rate limits, grouping, and the buffer behind `/v1/events`. docs/log-events.md lists the events."""
 
 from __future__ import annotations
 
@@ -29,7 +29,6 @@ class RateLimit:
     """Admits `max_lines` in each window of `window_s` seconds, and counts the rest."""
 
     def __init__(self, max_lines: int = MAX_LINES, window_s: float = WINDOW_S) -> None:
-        """Start with an empty window."""
         self._max_lines = max_lines
         self._window_s = window_s
         self._ends_at = float("-inf")
@@ -48,19 +47,6 @@ class RateLimit:
         return suppressed
 
 
-# Limits of log events, so that members cannot fill the log; omitted events are counted.
-#
-# Members choose how often they change and how many they are, and each change is a line of the log and an event of the
-# buffer. Rules:
-#
-# - An event belongs to the member or server that it names, and one that names none to its kind.
-# - A member has `MAX_MEMBER_EVENTS` in `MEMBER_WINDOW_S`, a kind `MAX_OF_A_KIND`.
-# - All members that the log has known for less than `NEW_FOR_S` share a budget: a sender that changes its name each
-# time
-#   would never reach the limit of a member. The budget is large enough for the start of a large cluster.
-# - Further events are neither logged nor kept; `take_omitted` returns their number once their window is over.
-# - The memory of the limits is bounded: above `MAX_SUBJECTS` members the newest half is forgotten, and counts as new.
-
 MAX_MEMBER_EVENTS: Final = 40
 MAX_OF_A_KIND: Final = 300
 MEMBER_WINDOW_S: Final = 60.0
@@ -71,7 +57,6 @@ MAX_OF_NEW: Final = 10_000
 NEW_PER_S: Final = 5.0
 """How fast the budget of new members refills, in events per second."""
 NEW_MEMBERS: Final = "new members"
-"""What a report calls them."""
 
 MAX_SUBJECTS: Final = 20_000
 
@@ -85,7 +70,7 @@ def subject_of(event: Mapping[str, object]) -> str:
 
 
 class _Budget:
-    """A number of events that refills with time."""
+    """A token bucket."""
 
     def __init__(self, size: int, per_s: float) -> None:
         self._size = size
@@ -94,7 +79,6 @@ class _Budget:
         self._at = 0.0
 
     def take(self, now: float) -> bool:
-        """Take one event out; False if none is left."""
         self._left = min(self._size, self._left + max(0.0, now - self._at) * self._per_s)
         self._at = now
         if self._left < 1.0:
@@ -112,10 +96,16 @@ class _Known:
 
 
 class EventLimit:
-    """Counts events by member, server or kind. `clock` returns monotonic seconds."""
+    """Rate-limits log events, so that members cannot flood the log. `clock` is monotonic seconds.
+
+    - An event counts against the member or server that it names, or else against its kind.
+    - Members known for less than `NEW_FOR_S` also share a budget, since a sender that keeps changing its name
+    would never reach its own limit. The budget is enough for the start of a large cluster.
+    - Events over a limit are neither logged nor buffered; `take_omitted` returns their number.
+    - Above `MAX_SUBJECTS` members, the newest half is forgotten and counts as new.
+    """
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """Start with no event."""
         self._clock = clock
         self._known: dict[str, _Known] = {}
         self._kinds: dict[str, RateLimit] = {}
@@ -180,19 +170,6 @@ async def report_omitted(limit: EventLimit, count: Callable[[int], object], ever
             )
 
 
-# The event buffer: the newest log events, for requests and for readers that follow.
-#
-# HTTP responses have the same events as the log, with the same names and fields, so docs/log-events.md lists both.
-# Rules:
-#
-# - The buffer is bounded in events and in the size of each. If it is full, an event is dropped, whether or not all
-#   readers have read it: the oldest one of the member or server with the most events, if that exceeds its share of the
-#   buffer; else the oldest one of all members, if these exceed theirs; else the oldest event. A reader that is too slow
-#   gets the number of events that it missed; it delays no other reader and costs no memory.
-# - Each event has an id, `process-number`, with which a reader continues after a reconnection. A reader with the id of
-#   another process gets the whole buffer.
-# - A traceback is only in the log. Here the event has the kind of the error.
-
 Json = dict[str, Any]
 """One event, as a response has it."""
 
@@ -208,7 +185,14 @@ _NUMBER = re.compile(r"[0-9]{1,18}")
 
 
 class EventBuffer:
-    """Events in order, the newest last. Not thread-safe: it belongs to one event loop."""
+    """The newest log events, with the log's names and fields but no tracebacks. Not thread-safe.
+
+    When it is full, it drops the oldest event of the noisiest member if that exceeds its share; else of any
+    member if all together exceed theirs; else the oldest event. A slow reader is told how many events it missed;
+    it delays no one and costs no memory.
+
+    A reader resumes after an event's id, `process-number`. With another process's id it gets the whole buffer.
+    """
 
     def __init__(self, process: str, most: int = MAX_EVENTS, *, old_names: bool = False) -> None:
         """Keep at most `most` events; `process` distinguishes the ids of this process from those of others."""
@@ -249,7 +233,6 @@ class EventBuffer:
         return self._count
 
     def _number_to_drop(self) -> int:
-        """Return the number of the event to drop."""
         if self._subjects:
             heaviest, number = max(self._per_subject.items(), key=lambda item: item[1])
             if number > max(1.0, MAX_SHARE_OF_ONE * self._most):
@@ -324,10 +307,6 @@ def _kind(error: object) -> str:
     return type(found).__name__
 
 
-# Groups of servers to which the same happens at the same time: a large one gets one event, which names some of them.
-#
-# A thousand events in one turn would push everything else out of the event buffer, and hold the event loop.
-
 MAX_SINGLE_SERVERS: Final = 5
 """Maximum number of servers of one service that get an event each when the same happens to them at the same time."""
 
@@ -338,7 +317,10 @@ _Key = TypeVar("_Key", bound=Hashable)
 def split_groups(
     facts: Iterable[_Fact], key: Callable[[_Fact], _Key]
 ) -> tuple[Mapping[_Key, Sequence[_Fact]], Sequence[_Fact]]:
-    """Return the facts that get one event for all with the same key, and those that get an event each."""
+    """Split facts into large groups by key, which get one event each, and the rest, which get an event per fact.
+
+    A thousand events in one pass would flush the event buffer and block the event loop.
+    """
     groups: dict[_Key, list[_Fact]] = {}
     for fact in facts:
         groups.setdefault(key(fact), []).append(fact)

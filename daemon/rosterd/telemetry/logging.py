@@ -1,4 +1,9 @@
-"""The log: its formats, its writer thread, and the records of libraries."""
+"""The log: its formats, its writer thread, and the records of libraries.
+
+Each event is one line on standard error: JSON, or aligned text on a terminal. `event` is a dotted past-tense name, a
+literal at the call site; everything else is a field. Secrets never reach a field: settings hold them in a type that
+does not print them, and tracebacks omit local variables.
+"""
 
 from __future__ import annotations
 
@@ -21,18 +26,6 @@ from rosterd.telemetry.events import RateLimit
 
 log = structlog.get_logger(__name__)
 
-# The writer of log lines: a bounded queue, and a thread that empties it into a file descriptor.
-#
-# A pipe whose reader stands still, a hung disk and a stalled journal block `write` without end, and a pipe cannot be
-# made
-# non-blocking for one of the processes that share it. So the loop never writes: it appends to the queue, and the thread
-# waits. Rules:
-#
-# - The queue is bounded in bytes. A line that finds no room is dropped and counted; `take_dropped` returns the count.
-# - Lines are written whole and in order. A descriptor that fails (a closed pipe, a full disk) loses the line, not the
-#   daemon.
-# - `close` waits for the queue for a bounded time. The thread is a daemon thread: a blocked write does not keep the
-#   process from ending.
 
 MAX_QUEUED_BYTES = 1024 * 1024
 """About a thousand of the longest lines, or ten thousand common ones."""
@@ -40,14 +33,17 @@ MAX_QUEUED_BYTES = 1024 * 1024
 CLOSE_WITHIN_S = 1.0
 
 COUNT_EVERY_S = 1.0
-"""How often dropped lines are counted."""
 
 
 class LogWriter:
-    """Writes text to a file descriptor without ever blocking the caller. A text stream, as structlog wants one."""
+    """A text stream that never blocks: a thread writes a bounded queue to a descriptor, which the caller owns.
+
+    A stalled pipe, disk or journal blocks `write` forever, and a shared pipe cannot be made non-blocking for one
+    process. Lines are written whole and in order. One that finds the queue full, or the descriptor broken, is
+    dropped and counted. A blocked write does not keep the process from exiting.
+    """
 
     def __init__(self, descriptor: int, max_queued_bytes: int = MAX_QUEUED_BYTES) -> None:
-        """Start the thread. The descriptor stays open and belongs to the caller."""
         self._descriptor = descriptor
         self._max_queued_bytes = max_queued_bytes
         self._lines: deque[bytes] = deque()
@@ -143,20 +139,12 @@ async def report_dropped(writer: LogWriter, count: Callable[[int], object], ever
             missing = 0
 
 
-# How log lines look: JSON for machines, aligned text on a terminal.
-#
-# One line an event, on standard error: `event` is a past-tense dotted name, a literal at the call site; everything else
-# is a field. Secrets never reach a field: settings hold them in a type that does not print them, and a traceback is
-# written without the values of its variables. Events of the level `info` and above reach `record` even if the log's
-# minimum level excludes them, so that the HTTP interface has the same events whatever that level is.
-
 TRACEBACKS = structlog.processors.ExceptionRenderer(structlog.tracebacks.ExceptionDictTransformer(show_locals=False))
 
 LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
 
 
 def _drop_below(level: str) -> Processor:
-    """Return a processor that drops events below this level."""
 
     def drop(_logger: object, _method: str, event: EventDict) -> EventDict:
         if LEVELS.get(event["level"], LEVELS["error"]) < LEVELS[level]:
@@ -170,7 +158,7 @@ _FIRST = ("time", "level", "event", "trace")
 
 
 def _envelope_first(_logger: object, _method: str, event: EventDict) -> EventDict:
-    """Put the fields of every event before its own ones: an eye finds them at the start of a long line of JSON."""
+    """Put the common fields first, where a reader finds them in a long line of JSON."""
     return {key: event[key] for key in _FIRST if key in event} | dict(event)
 
 
@@ -182,10 +170,10 @@ def configure(
     writer: LogWriter,
     libraries: logging.Handler,
 ) -> None:
-    """Set up structlog for the process; called once, by the composition root.
+    """Set up structlog for the process, once.
 
-    `admit` drops events above a limit. `record` gets each other event before `writer` writes it. `libraries` handles
-    the records of libraries that use the standard library's logging.
+    `admit` drops events above a limit. `record` gets the others, from level info up whatever `level` is, so that
+    the admin interface always has the same events. `libraries` handles the standard library's log records.
     """
     on_terminal = sys.stderr.isatty()
     if style == "auto":
@@ -214,14 +202,6 @@ def configure(
     logging.getLogger("watchdog").setLevel(logging.CRITICAL)
 
 
-# Log records of libraries (the standard library's `logging`) as events of the daemon's own log.
-#
-# asyncio and aiohttp report through `logging`, with a traceback for every malformed request of a client. Rules:
-#
-# - A record becomes one structured line: `request.malformed` for records of aiohttp's server, `library.warned` for all
-#   others. Free text is bounded and escaped. The line has the kind of an exception and no traceback.
-# - At most `MAX_LINES` records in `WINDOW_S` become lines. The next line after that says how many were suppressed.
-
 MAX_TEXT: Final = 200
 """Characters of a library's message that a line keeps."""
 
@@ -229,10 +209,13 @@ SERVER_LOGGER: Final = "aiohttp.server"
 
 
 class StdlibLogs(logging.Handler):
-    """Hands records to structlog; `clock` returns monotonic seconds."""
+    """Turns the records of asyncio and aiohttp into rate-limited events; `clock` is monotonic seconds.
+
+    aiohttp would log a traceback for every malformed request. An event has only the exception's class and its
+    first line, escaped.
+    """
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """Handle records of the level WARNING and above."""
         super().__init__(logging.WARNING)
         self._clock = clock
         self._of_requests = RateLimit()

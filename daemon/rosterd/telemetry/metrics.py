@@ -1,4 +1,8 @@
-"""Prometheus counters and histograms, and the measurement of event loop lag."""
+"""Prometheus counters and histograms, and the measurement of event loop lag. Gauges are in admin/metrics.py.
+
+The registry is the daemon's own, not the library's global one. Counters start at zero. Every label has a bounded set
+of values: never a member's or server's name. Names follow https://prometheus.io/docs/practices/naming/.
+"""
 
 from __future__ import annotations
 
@@ -40,15 +44,6 @@ from rosterd.telemetry.trace import WORDS, Word
 
 log = structlog.get_logger(__name__)
 
-# Counters and histograms of the daemon, by the conventions of Prometheus.
-#
-# Gauges are computed from a report at each request, in admin/metrics.py. Rules:
-#
-# - The registry is the daemon's own. The library's global one stays as it is, and is not served.
-# - Every label has a bounded set of values. A member's or server's name is never a label.
-# - All counters start at zero.
-#
-# Source: https://prometheus.io/docs/practices/naming/
 
 BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Bounds that cover a runtime change on an idle machine as well as a debounced reload."""
@@ -62,10 +57,7 @@ disable_created_metrics()  # type: ignore[no-untyped-call]  # the library declar
 
 
 class Metrics:
-    """Counts the events of the daemon."""
-
     def __init__(self) -> None:
-        """Start at zero."""
         self.registry = CollectorRegistry()
         self._changes = self._counter(
             "rosterd_member_changes",
@@ -141,7 +133,6 @@ class Metrics:
         self._wakeups.labels(word).inc()
 
     def changed(self, changes: Iterable[Change]) -> None:
-        """Count changes of members."""
         for transition, number in collections.Counter(change.transition for change in changes).items():
             self._changes.labels(transition.value).inc(number)
 
@@ -160,7 +151,7 @@ class Metrics:
         self._actions.labels(_ACTIONS[type(action)], "failed").inc()
 
     def cut(self, sessions: int) -> None:
-        """Count sessions that were closed since their time was over."""
+        """Count sessions that were closed at their deadline."""
         self._cut.inc(sessions)
 
     def traffic_read(self, retries: Mapping[str, int], waiting: Mapping[str, int]) -> None:
@@ -189,15 +180,12 @@ class Metrics:
         self._bugs.inc()
 
     def log_lines_dropped(self, number: int) -> None:
-        """Count dropped log lines."""
         self._lines_dropped.inc(number)
 
     def log_events_omitted(self, number: int) -> None:
-        """Count omitted log events."""
         self._events_omitted.inc(number)
 
     def lagged(self, seconds: float) -> None:
-        """Count a delay of the event loop."""
         self._lag.observe(seconds)
 
     def _counter(self, name: str, text: str, **labels: Sequence[str]) -> Counter:
@@ -233,37 +221,31 @@ _ACTIONS: dict[type[Action], str] = {
 _KINDS: dict[type, str] = {Nothing: "nothing", Runtime: "runtime", Reload: "reload", type(None): "unknown"}
 
 
-# Measures how late the event loop is, at no cost while it waits.
-#
-# The loop waits for events in its selector, and then runs a round of callbacks. So the selector can measure each delay
-# without a timer: from the moment when the loop could have continued until it waits again. A delay has two causes:
-# callbacks that take long, and a machine that gives the process no time. The processor time of the same period
-# distinguishes them.
-
 MIN_COUNTED_S = 0.005
-"""Shortest delay that is counted: nearly all rounds are shorter, and cost a comparison."""
+"""Shortest delay that is counted; nearly all iterations are shorter, and cost only a comparison."""
 
 MIN_LOGGED_S = 0.25
 """Shortest delay that is logged whatever its cause."""
 
 MIN_LOGGED_CPU_S = 0.025
-"""Shortest processor time of a delay for which that is logged: no work of the loop should take so long in one piece."""
+"""A delay with this much CPU time is logged: no callback should take so long."""
 
 LOGGED_EVERY_S = 60.0
 """Shortest time between two log lines on delays."""
 
 CPU_READ_EVERY_S = 0.01
-"""Shortest time between two readings of the processor time, which cost more than all else here."""
+"""Shortest time between two readings of the CPU time, which cost more than all else here."""
 
 
 class LagSelector(selectors.DefaultSelector):
-    """The selector of an event loop, which passes each long delay and its processor time to `note`.
+    """An event loop's selector that passes each long delay, and its CPU time, to `note`.
 
-    `clock` returns monotonic seconds, `cpu_clock` the processor time of this thread.
+    A delay lasts from when the loop could have continued until it waits again, so no timer is needed. Its CPU
+    time tells slow callbacks from a busy machine. `clock` is monotonic seconds, `cpu_clock` this thread's CPU
+    time.
     """
 
     def __init__(self, clock: Callable[[], float], cpu_clock: Callable[[], float]) -> None:
-        """Start with a loop that has just waited."""
         super().__init__()
         self.note: Callable[[float, float], object] | None = None
         self._clock = clock
@@ -272,7 +254,6 @@ class LagSelector(selectors.DefaultSelector):
         self._cpu_s = cpu_clock()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        """Wait for events."""
         asked_at = self._clock()
         if asked_at - self._due_at >= MIN_COUNTED_S and self.note is not None:
             self.note(asked_at - self._due_at, self._cpu_clock() - self._cpu_s)
@@ -288,7 +269,6 @@ class LagReport:
     """Counts delays of the running event loop, and logs the long ones; `clock` returns monotonic seconds."""
 
     def __init__(self, count: Callable[[float], object], clock: Callable[[], float]) -> None:
-        """Start without a delay."""
         self._count = count
         self._clock = clock
         self._lines = RateLimit(1, LOGGED_EVERY_S)

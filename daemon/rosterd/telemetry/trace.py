@@ -1,8 +1,7 @@
 """Traces: one change, from its trigger until HAProxy runs it, under one id.
 
-Pure. A trace begins with the first trigger after HAProxy ran the desired state, and ends when it does so again. All log
-events meanwhile have its id, so that a line in the log, an event over HTTP and a row on the page can be matched. The
-ids of one process have the same prefix and are numbered: `7f3a.12`.
+A trace begins with the first trigger after HAProxy was in sync, and ends when it is in sync again. Every log event
+meanwhile carries its id, such as `7f3a.12`: a prefix for the process, and a number.
 """
 
 from __future__ import annotations
@@ -16,9 +15,9 @@ from rosterd.model import Change
 from rosterd.telemetry.events import MAX_LISTED
 
 Word: TypeAlias = Literal["agent", "failure", "file", "machine", "operator", "poll", "rejection", "reload"]
-"""The triggers of a reconciliation; a bounded set, so that it can label a metric.
+"""The triggers of a reconcile pass; a bounded set, so that it can label a metric.
 
-`poll` is a turn that found a difference without another trigger; `machine` is a change of this machine's addresses.
+`poll` found a difference without another trigger; `machine` is a change of this machine's addresses.
 """
 
 WORDS: tuple[str, ...] = get_args(Word)
@@ -47,7 +46,6 @@ class Trace:
             self.since = now
 
     def add_changes(self, changes: tuple[Change, ...]) -> None:
-        """Add the members that changed, up to `MAX_LISTED`."""
         room = MAX_LISTED - len(self.members)
         self.members += [f"{change.name} {change.transition.value}" for change in changes[:room]]
 
@@ -57,7 +55,6 @@ class Trace:
         self.members += later.members[: MAX_LISTED - len(self.members)]
 
     def note_plan(self, now: float) -> None:
-        """Note the time of the present plan."""
         self.planned_at = now
 
     def seconds_to_plan(self, now: float) -> float:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rosterd.cli.node_use import AgentAccess, Waiter
+from rosterd.cli.nodes import AgentAccess, Waiter
 from rosterd.errors import NodeInUse
 from rosterd.model.member import ServerUse
 from rosterd.serf.server_use_query import answer_of

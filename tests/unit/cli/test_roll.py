@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from rosterd.cli.node_use import AgentAccess, Waiter
+from rosterd.cli.nodes import AgentAccess, Waiter
 from rosterd.cli.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from rosterd.cli.node_use import ANSWER_WITHIN_S
+from rosterd.cli.nodes import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidAnswer, rest_s
+from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidPayload, rest_s
 from rosterd.serf.server_use_query import INVALID, Unknown, answer_of, asked_in, payload_for, refusal_of, use_in
 
 
@@ -17,7 +17,7 @@ def test_query_is_parsed_as_it_was_written(services: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize("payload", [b"", b"/shop", b"web1/", b"web 1", b"\xff", b"web1;show env", b"x" * 900])
 def test_query_without_a_valid_server_is_refused(payload: bytes) -> None:
-    with pytest.raises(InvalidAnswer):
+    with pytest.raises(InvalidPayload):
         asked_in(payload)
 
 

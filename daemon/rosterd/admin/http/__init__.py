@@ -1,1 +1,1 @@
-"""The HTTP server below the answers: listeners, TLS, connections, deadlines; large, shared and conditional answers."""
+"""The HTTP layer of the admin interface: listeners, TLS, connection limits, large and conditional responses."""

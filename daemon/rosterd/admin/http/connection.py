@@ -1,4 +1,13 @@
-"""One client connection of the admin server: its state, deadlines and rate limit."""
+"""One client connection of the admin interface, with its deadlines, and the rate limiter of all clients.
+
+A client is silent until its first byte, then sends a request head, waits for the response, and is idle again.
+
+- The request head has a deadline of seconds, counted from the connection for the first request and from the first
+  byte for later ones. An idle connection has a longer one. `listener` watches responses in progress.
+- Nothing beyond one request head is read until its response is sent. After a body or pipelined requests the
+  connection is closed: no route needs them, and parsing them would take the event loop's time.
+- A malformed request gets a response without the library's name and version, and the connection is closed.
+"""
 
 from __future__ import annotations
 
@@ -14,30 +23,25 @@ from aiohttp.web_request import BaseRequest
 from rosterd import __version__
 from rosterd.admin.http.contract import MARK
 
-# The pace of the admin interface: the event loop serves at most one visitor per interval, in order of arrival.
-#
-# Visitors share the event loop with the control loop. Without a pace, a hundred visitors that poll would fill each
-# iteration of the event loop with a hundred answers, and a change of the cluster needs some dozens of iterations to
-# reach
-# HAProxy. With the pace, one iteration serves at most one visitor, however many there are. A single visitor does not
-# wait.
-
 INTERVAL_S = 0.001
-"""The minimum time between two turns; one answer takes about a third of it."""
+"""Minimum time between two requests; a cached response takes about a third of it."""
 
 
 class RateLimiter:
-    """Gives turns at least `interval_s` apart; `clock` is monotonic seconds."""
+    """Lets callers pass at least `interval_s` apart, in order of arrival; `clock` is monotonic seconds.
+
+    Clients share the event loop with the control loop, and a cluster change needs dozens of its iterations to
+    reach HAProxy. Without this limit, each iteration could serve a hundred polling clients first. A lone client
+    never waits.
+    """
 
     def __init__(self, clock: Callable[[], float], interval_s: float = INTERVAL_S) -> None:
-        """Start with the first turn available at once."""
         self._clock = clock
         self._interval_s = interval_s
         self._line = asyncio.Lock()
         self._next_at = float("-inf")
 
     async def turn(self) -> None:
-        """Wait for a turn; callers get their turns in the order of their calls."""
         async with self._line:
             wait_s = self._next_at - self._clock()
             if wait_s > 0:
@@ -45,22 +49,8 @@ class RateLimiter:
             self._next_at = self._clock() + self._interval_s
 
 
-# One connection of the admin interface: the state of its visitor, and the deadline of that state.
-#
-# A visitor is *silent* until its first byte, *sending a head* until the head of its request is complete, *asking* until
-# its answer is finished, and then *idle* until its next byte. Rules:
-#
-# - The head of a request has a deadline of seconds. It counts from the connection for the first request, and from the
-#   first byte for later ones.
-# - An idle connection has a longer deadline. A request that is being answered has none here: see connections.py.
-# - The daemon reads the head of one request, and nothing else until its answer is finished. If there is more, such as a
-#   body or further requests, the connection is closed after the answer. Parsing what no request here needs would take
-#   the
-#   event loop's time.
-# - A malformed request gets a response without the library's name and version, and the connection is closed.
-
 LINGERING_S = 1.0
-"""How long a client that sends a body may read its answer before the connection is closed, in seconds."""
+"""How long a client that sends a body may read its response before the connection is closed, in seconds."""
 
 END_OF_HEAD = b"\r\n\r\n"
 
@@ -80,18 +70,18 @@ class RequestTimeouts:
     idle_s: float
 
 
-class VisitorRegistry(Protocol):
-    """Keeps the visitors whose connections are open."""
+class ClientRegistry(Protocol):
+    """Keeps the clients whose connections are open."""
 
-    def add(self, visitor: ClientConnection) -> None:
-        """Add a visitor whose connection was accepted."""
+    def add(self, client: ClientConnection) -> None:
+        """Add a client whose connection was accepted."""
 
-    def remove(self, visitor: ClientConnection) -> None:
-        """Remove a visitor whose connection has ended."""
+    def remove(self, client: ClientConnection) -> None:
+        """Remove a client whose connection has ended."""
 
 
 class ClientConnection(web.RequestHandler):
-    """aiohttp's protocol of one connection, with the visitor's state and its deadlines."""
+    """aiohttp's protocol, with the connection's state and deadlines."""
 
     __slots__ = (
         "_end_of_piece",
@@ -100,7 +90,7 @@ class ClientConnection(web.RequestHandler):
         "_registry",
         "_timeouts",
         "_timer",
-        "closes_after_answer",
+        "closes_after_response",
         "is_asking",
         "is_following",
         "is_sending_head",
@@ -108,8 +98,7 @@ class ClientConnection(web.RequestHandler):
         "since",
     )
 
-    def __init__(self, server: web.Server, registry: VisitorRegistry, timeouts: RequestTimeouts) -> None:
-        """Let `server` answer the requests; `registry` has the visitor while its connection is open."""
+    def __init__(self, server: web.Server, registry: ClientRegistry, timeouts: RequestTimeouts) -> None:
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
@@ -123,27 +112,25 @@ class ClientConnection(web.RequestHandler):
         self._has_asked = False
         self._has_head = False
         self._end_of_piece = b""
-        self.closes_after_answer = False
-        """True if the visitor sends more than the head of a request."""
+        self.closes_after_response = False
+        """True if the client sends more than the head of a request."""
         self.is_asking = False
         self.is_following = False
         """True while a stream of events is sent."""
         self.is_sending_head = False
-        """True if the visitor has sent a byte since it connected, or since its last answer."""
+        """True if the client has sent a byte since it connected, or since its last response."""
         self.since = self._loop.time()
         """When the present state began, in the loop's time."""
         self.sent = 0
-        """Number of bytes of long answers that were written to the connection."""
+        """Number of bytes of long responses that were written to the connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register the visitor and start the deadline of its first request head."""
         super().connection_made(transport)
         self.since = self._loop.time()
         self._registry.add(self)
         self._watch()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Cancel the timer and unregister the visitor."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -183,7 +170,7 @@ class ClientConnection(web.RequestHandler):
         return data[:length], data[length:]
 
     def _leave_rest_unread(self) -> None:
-        self.closes_after_answer = True
+        self.closes_after_response = True
         if self.transport is not None:
             self.transport.pause_reading()
 
@@ -195,27 +182,25 @@ class ClientConnection(web.RequestHandler):
             self._leave_rest_unread()
 
     def follow(self) -> None:
-        """Record that the answer is an endless stream of events."""
         self.is_following = True
 
     def note_sent(self, size: int) -> None:
-        """Count bytes of a long answer that are written to the connection."""
         self.sent += size
 
     def end(self) -> None:
         """Record that the request is answered."""
         self.is_asking = self.is_following = self.is_sending_head = self._has_head = False
-        if self.closes_after_answer:
+        if self.closes_after_response:
             self.close()
         self.since = self._loop.time()
         self._watch()
 
     def unread(self) -> int:
-        """Return the number of bytes of answers that the visitor has not read yet."""
+        """Return the number of response bytes that the client has not read yet."""
         return 0 if self.transport is None else self.transport.get_write_buffer_size()
 
     def cut_off(self) -> None:
-        """Close the connection at once and discard the unread part of its answer."""
+        """Close the connection at once and discard the unread part of its response."""
         if self.transport is not None:
             self.transport.abort()
 
@@ -244,7 +229,7 @@ class ClientConnection(web.RequestHandler):
     def handle_error(
         self, request: BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
     ) -> web.StreamResponse:
-        """Log the error, answer and close the connection. aiohttp's own answer would have its name and version."""
+        """Log the error, respond and close the connection. aiohttp's own response would have its name and version."""
         response = super().handle_error(request, status, exc, message)
         if self.transport is not None:
             self.transport.write(_plain(HTTPStatus(status)))
@@ -259,12 +244,11 @@ def _plain(status: HTTPStatus) -> bytes:
     return f"HTTP/1.1 {status.value} {status.phrase}\r\n{head}Connection: close\r\n\r\n{body}".encode()
 
 
-def visitor_of(request: web.BaseRequest) -> ClientConnection:
-    """Return the visitor that sent a request."""
-    visitor = request.protocol
-    if not isinstance(visitor, ClientConnection):
+def client_of(request: web.BaseRequest) -> ClientConnection:
+    client = request.protocol
+    if not isinstance(client, ClientConnection):
         raise TypeError("the request did not arrive over the admin interface's own protocol")
-    return visitor
+    return client
 
 
-MakeVisitor = Callable[[], ClientConnection]
+MakeClient = Callable[[], ClientConnection]

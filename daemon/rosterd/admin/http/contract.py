@@ -10,10 +10,9 @@ from rosterd.errors import SettingsError
 from rosterd.system.files import read_text
 
 MARK = "X-Rosterd-Version"
-"""The header by which an answer says that it is from rosterd."""
+"""The header by which a response says that it is from rosterd."""
 
 STREAM = "text/event-stream"
-"""The content type of the event stream."""
 
 ALIVE_EVERY_S = 15.0
 """Interval of the comments that keep the event stream alive."""

@@ -1,4 +1,20 @@
-"""Accepts connections: listening sockets, TLS handshakes, and the connection limit."""
+"""Accepts connections: listening sockets, TLS, and the connection limit.
+
+Clients must not be able to exhaust the daemon's descriptors or memory, lock each other out, or delay its shutdown.
+
+- At most `MAX_CONNECTIONS` are open, fewer under a low descriptor limit. To make room, the oldest idle connection is
+  closed; else one with an incomplete request head; else the one whose response has been unread for longest.
+  Responses in progress and event streams are never closed for room: the new connection is.
+- A client that reads nothing between two checks is disconnected. A slow one is not.
+- Connections are accepted one at a time, rate-limited. Without free descriptors, accepting pauses; asyncio's own
+  accept loop would spin and log a traceback for each attempt.
+- asyncio creates the protocol only after the TLS handshake, so until then a `Handshake` stands in for it and counts
+  as idle. A signature takes the event loop up to 10 ms, so handshakes have a rate limit of their own, in the order
+  of the clients' first bytes.
+- An unusable certificate stops the daemon from starting. A renewed one is used within `RENEWAL_S`; if it is
+  unusable, that is logged once and it is read again, since its permissions may be corrected a moment later.
+- A unix socket never has wider permissions than 660, and gets `socket_group` before the group's permissions.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +35,7 @@ from typing import Protocol
 import structlog
 from aiohttp import web
 
-from rosterd.admin.http.connection import ClientConnection, MakeVisitor, RateLimiter, RequestTimeouts
+from rosterd.admin.http.connection import ClientConnection, MakeClient, RateLimiter, RequestTimeouts
 from rosterd.admin.http.contract import text_of
 from rosterd.errors import AdminAddressTaken, SettingsError
 from rosterd.paths import UNIX_PREFIX
@@ -27,22 +43,14 @@ from rosterd.settings import AdminSettings, split_host_port
 from rosterd.system.event_loop import pause
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import Stamp, stamp_of
-from rosterd.system.process import RESERVED, left_for_visitors
+from rosterd.system.process import RESERVED, left_for_clients
 from rosterd.telemetry.events import RateLimit
 
 log = structlog.get_logger(__name__)
 
-# The certificate of the admin interface, as the daemon uses it.
-#
-# Rules:
-#
-# - The files are read when the daemon starts; a mistake in them ends the start, and `rosterd check` finds it too.
-# - A certificate that is renewed on disk is used for new connections within `RENEWAL_S`. One that cannot be used
-# changes
-#   nothing, is one line in the log, and is read again: its rights may be corrected a moment later.
 
 RENEWAL_S = 10.0
-"""Interval at which the daemon looks whether the files have changed."""
+"""Interval at which the certificate files are checked for changes."""
 
 
 class ListenerCertificate:
@@ -103,36 +111,25 @@ def certificate_of(admin: AdminSettings) -> ListenerCertificate | None:
     return ListenerCertificate(admin.tls_certificate_file, admin.tls_key_file)
 
 
-# TLS handshakes with new clients, each beside the others.
-#
-# asyncio makes a client's protocol when its handshake is complete. Until then a `Handshake` takes the visitor's place:
-# it
-# counts as a connection without a request, so a client that says nothing is closed at the deadline of a request head,
-# or
-# sooner if its place is needed.
-#
-# The private key's signature takes up to ten milliseconds of the event loop's time. So handshakes begin at a pace of
-# their own, in the order in which the clients' first bytes arrive: clients that connect without end hold up no join.
-
 INTERVAL_S = 0.02
 """The minimum time between the beginnings of two handshakes."""
 
 CLOSE_WITHIN_S = 1.0
-"""How long the end of a connection waits for the client's own end of TLS."""
+"""How long closing waits for the client's TLS shutdown."""
 
 
 class HandshakeRegistry(Protocol):
     """Keeps the handshakes that are in progress."""
 
-    def add(self, visitor: Handshake) -> None:
+    def add(self, client: Handshake) -> None:
         """Add a handshake that begins."""
 
-    def remove(self, visitor: Handshake) -> None:
+    def remove(self, client: Handshake) -> None:
         """Remove a handshake that has ended."""
 
 
 class Handshake:
-    """One handshake, with what the registry needs to know of a connection."""
+    """A TLS handshake in progress; `make` returns the protocol that takes the connection over afterwards."""
 
     is_asking = is_following = is_sending_head = False
     sent = 0
@@ -141,33 +138,35 @@ class Handshake:
         self,
         connection: socket.socket,
         context: ssl.SSLContext,
-        make: MakeVisitor,
+        make: MakeClient,
         registry: HandshakeRegistry,
         within_s: float,
-        pace: RateLimiter,
+        limiter: RateLimiter,
     ) -> None:
-        """Begin at the pace of all handshakes; `make` returns the protocol that takes the connection over."""
         self._registry = registry
         self._loop = asyncio.get_running_loop()
         self.since = self._loop.time()
-        self._task = asyncio.create_task(self._run(connection, context, make, within_s, pace), name="handshake")
+        self._task = asyncio.create_task(self._run(connection, context, make, within_s, limiter), name="handshake")
         registry.add(self)
 
     def unread(self) -> int:
-        """Return the number of bytes of answers that the client has not read: none was sent."""
         return 0
 
     def cut_off(self) -> None:
-        """Close the connection at once."""
         # Not at once: a task that is cancelled before its first step would leave the connection open.
         self._loop.call_soon(self._task.cancel)
 
     async def _run(
-        self, connection: socket.socket, context: ssl.SSLContext, make: MakeVisitor, within_s: float, pace: RateLimiter
+        self,
+        connection: socket.socket,
+        context: ssl.SSLContext,
+        make: MakeClient,
+        within_s: float,
+        limiter: RateLimiter,
     ) -> None:
         try:
             with suppress(OSError):  # the client speaks no TLS, wants another certificate, says nothing or has gone
-                await _turn(connection, within_s, pace)
+                await _turn(connection, within_s, limiter)
                 await self._loop.connect_accepted_socket(
                     make,
                     connection,
@@ -179,12 +178,12 @@ class Handshake:
             self._registry.remove(self)
 
 
-async def _turn(connection: socket.socket, within_s: float, pace: RateLimiter) -> None:
-    """Wait for the client's first byte, and then for a turn. Close the connection if that fails or is cancelled."""
+async def _turn(connection: socket.socket, within_s: float, limiter: RateLimiter) -> None:
+    """Wait for the client's first byte, then for the rate limiter. Closes the connection on failure."""
     try:
         async with asyncio.timeout(within_s):
             await _first_byte(connection)
-            await pace.turn()
+            await limiter.turn()
     except BaseException:
         connection.close()
         raise
@@ -200,18 +199,6 @@ async def _first_byte(connection: socket.socket) -> None:
     finally:
         loop.remove_reader(connection)
 
-
-# The listening sockets of the admin interface, and the loop that accepts connections from them.
-#
-# Rules:
-#
-# - A unix socket is created with mode 660 and never has wider permissions. With `socket_group`, the socket gets its
-# group
-#   before it gets the group's permissions.
-# - One connection is accepted at a time, at the interface's pace, so that many clients do not delay the event loop.
-# - When the process or the machine has no descriptor left, accepting pauses for a moment. asyncio's own accept would
-# log
-#   a traceback for each attempt, without a pause.
 
 BACKLOG = 128
 
@@ -231,19 +218,17 @@ class Admission(Protocol):
 
 
 Greet = Callable[[socket.socket], Awaitable[object]]
-"""Begins the conversation on an accepted connection; raises OSError if the peer has already closed it."""
+"""Sets up an accepted connection; raises OSError if the peer has already closed it."""
 
 
-def greet_with(make: MakeVisitor) -> Greet:
-    """Return the greeting of plain connections: a visitor's protocol takes each of them over."""
+def greet_with(make: MakeClient) -> Greet:
     return lambda connection: asyncio.get_running_loop().connect_accepted_socket(make, connection)
 
 
-async def accept_connections(listener: socket.socket, greet: Greet, admission: Admission, pace: RateLimiter) -> None:
-    """Accept connections until cancelled."""
+async def accept_connections(listener: socket.socket, greet: Greet, admission: Admission, limiter: RateLimiter) -> None:
     loop = asyncio.get_running_loop()
     while True:
-        await pace.turn()
+        await limiter.turn()
         try:
             connection, _ = await loop.sock_accept(listener)
         except OSError as error:
@@ -356,22 +341,6 @@ async def _refuse_if_served(path: Path) -> None:
     raise AdminAddressTaken(f"admin.listen unix:{path}: another daemon answers there")
 
 
-# The connections of the admin interface: their maximum number, and which one is closed to make room.
-#
-# Visitors (client connections) must not be able to use up the daemon's descriptors or memory, to keep each other out,
-# or
-# to keep the daemon from stopping. Rules:
-#
-# - The number of connections is bounded by `MAX_CONNECTIONS`, and by less if the process may open few descriptors.
-# - When the maximum is reached and another connection arrives, the oldest connection without a request is closed: an
-# idle
-#   one first, then one whose request head is incomplete, then the one whose answer has waited unread for longest. A
-#   visitor whose answer is being made or read keeps its connection, and so does a stream of events. If all connections
-#   are of these kinds, the new one is closed.
-# - The head of a request has a deadline of seconds, and so has an idle connection (request_handler.py). With TLS, a
-#   connection is idle until its handshake is complete (handshake.py).
-# - A visitor that reads nothing of its answer between two checks is disconnected. A slow reader is not.
-
 MAX_CONNECTIONS = 200
 MIN_CONNECTIONS = 8
 MAX_STREAMS = 100
@@ -388,19 +357,19 @@ class ConnectionLimits:
     head_s: float = 5.0
     idle_s: float = 30.0
     read_check_interval_s: float = 10.0
-    """Time between two checks that visitors read their answers."""
+    """Time between two checks that clients read their responses."""
     stop_s: float = 1.0
-    """How long answers in progress may take to finish when the daemon stops."""
+    """How long responses in progress may take to finish when the daemon stops."""
 
 
 def limits_within(descriptors: int) -> ConnectionLimits:
     """Return the limits for a process that may open `descriptors` descriptors."""
-    connections = left_for_visitors(descriptors, MAX_CONNECTIONS, MIN_CONNECTIONS)
+    connections = left_for_clients(descriptors, MAX_CONNECTIONS, MIN_CONNECTIONS)
     return ConnectionLimits(max_connections=connections, max_streams=min(MAX_STREAMS, connections // 2))
 
 
 class Connection(Protocol):
-    """A connection as the registry sees it: a visitor, or a TLS handshake that will become one."""
+    """What the registry needs to know of a `ClientConnection` or a `Handshake`."""
 
     @property
     def is_asking(self) -> bool:
@@ -420,60 +389,56 @@ class Connection(Protocol):
 
     @property
     def sent(self) -> int:
-        """Number of bytes of long answers that were written to the connection."""
+        """Number of bytes of long responses that were written to the connection."""
 
     def unread(self) -> int:
-        """Return the number of bytes of answers that the client has not read yet."""
+        """Return the number of bytes of responses that the client has not read yet."""
 
     def cut_off(self) -> None:
         """Close the connection at once."""
 
 
-def visitor_to_close(visitors: Iterable[Connection]) -> Connection | None:
-    """Return the visitor whose connection is closed to make room; None if every visitor is served and reads."""
-    present = tuple(visitors)
-    if without_request := [visitor for visitor in present if not visitor.is_asking]:
-        return min(without_request, key=lambda visitor: (visitor.is_sending_head, visitor.since))
-    behind = [visitor for visitor in present if not visitor.is_following and visitor.unread()]
-    return min(behind, key=lambda visitor: visitor.since, default=None)
+def client_to_close(clients: Iterable[Connection]) -> Connection | None:
+    """Return the client whose connection is closed to make room; None if every client is served and reads."""
+    present = tuple(clients)
+    if without_request := [client for client in present if not client.is_asking]:
+        return min(without_request, key=lambda client: (client.is_sending_head, client.since))
+    behind = [client for client in present if not client.is_following and client.unread()]
+    return min(behind, key=lambda client: client.since, default=None)
 
 
-class Visitors:
+class Clients:
     """The open connections of the admin interface."""
 
     def __init__(self, max_connections: int) -> None:
-        """Start empty."""
         self._max = max_connections
         self._present: set[Connection] = set()
         self._lines = RateLimit()
 
-    def add(self, visitor: Connection) -> None:
-        """Add a visitor whose connection was accepted."""
-        self._present.add(visitor)
+    def add(self, client: Connection) -> None:
+        self._present.add(client)
 
-    def remove(self, visitor: Connection) -> None:
-        """Remove a visitor whose connection has ended."""
-        self._present.discard(visitor)
+    def remove(self, client: Connection) -> None:
+        self._present.discard(client)
 
     def has_room(self) -> bool:
-        """Return True if another connection may be accepted; close an old one for it if that is necessary."""
         return len(self._present) < self._max or self.make_room()
 
     def make_room(self) -> bool:
         """Close one connection; return False if none may be closed."""
-        visitor = visitor_to_close(self._present)
+        client = client_to_close(self._present)
         suppressed = self._lines.admit(time.monotonic())
         if suppressed is not None:
             log.warning(
                 "visitors.crowded",
                 connections=len(self._present),
                 suppressed=suppressed,
-                effect="the new connection is closed" if visitor is None else "the oldest idle connection is closed",
+                effect="the new connection is closed" if client is None else "the oldest idle connection is closed",
             )
-        if visitor is None:
+        if client is None:
             return False
-        self._present.discard(visitor)
-        visitor.cut_off()
+        self._present.discard(client)
+        client.cut_off()
         return True
 
     def accept_failed(self, error: OSError) -> None:
@@ -486,9 +451,9 @@ class Visitors:
                 suppressed=suppressed,
                 effect=f"no connection is accepted for {EXHAUSTED_S:g} s; the oldest idle connection is closed",
             )
-        if (visitor := visitor_to_close(self._present)) is not None:
-            self._present.discard(visitor)
-            visitor.cut_off()
+        if (client := client_to_close(self._present)) is not None:
+            self._present.discard(client)
+            client.cut_off()
 
     def cut_off_handshakes(self) -> None:
         """Close the connections whose TLS handshake is not complete."""
@@ -497,17 +462,17 @@ class Visitors:
                 each.cut_off()
 
     async def cut_off_stalled_readers(self, interval_s: float) -> None:
-        """Disconnect visitors that have read nothing of their answers for `interval_s`. Runs until it is cancelled."""
+        """Disconnect clients that have read nothing of their responses for `interval_s`. Runs until it is cancelled."""
         read: dict[Connection, int] = {}
         while True:
             await pause(interval_s)
             before, read = read, {}
-            for visitor in tuple(self._present):
-                if not (unread := visitor.unread()):
+            for client in tuple(self._present):
+                if not (unread := client.unread()):
                     continue
-                read[visitor] = visitor.sent - unread
-                if read[visitor] <= before.get(visitor, read[visitor] - 1):
-                    visitor.cut_off()
+                read[client] = client.sent - unread
+                if read[client] <= before.get(client, read[client] - 1):
+                    client.cut_off()
 
 
 @asynccontextmanager
@@ -527,21 +492,21 @@ async def serving_at(
     server = runner.server
     if server is None:
         raise AssertionError("the runner has a server after setup()")
-    visitors = Visitors(limits.max_connections)
+    clients = Clients(limits.max_connections)
     timeouts = RequestTimeouts(limits.head_s, limits.idle_s)
 
     def make() -> ClientConnection:
-        return ClientConnection(server, visitors, timeouts)
+        return ClientConnection(server, clients, timeouts)
 
-    greet = greet_with(make) if certificate is None else _secure_greeting(certificate, make, visitors, limits.head_s)
-    pace = RateLimiter(time.monotonic)
+    greet = greet_with(make) if certificate is None else _secure_greeting(certificate, make, clients, limits.head_s)
+    limiter = RateLimiter(time.monotonic)
     try:
         async with listening(listen, socket_group) as sockets:
             parts = [
-                asyncio.create_task(accept_connections(each, greet, visitors, pace), name="visitors")
+                asyncio.create_task(accept_connections(each, greet, clients, limiter), name="visitors")
                 for each in sockets
             ]
-            readers = visitors.cut_off_stalled_readers(limits.read_check_interval_s)
+            readers = clients.cut_off_stalled_readers(limits.read_check_interval_s)
             parts.append(asyncio.create_task(readers, name="readers"))
             if certificate is not None:
                 parts.append(asyncio.create_task(certificate.follow(), name="certificate"))
@@ -550,17 +515,16 @@ async def serving_at(
             finally:
                 for part in parts:
                     part.cancel()
-                visitors.cut_off_handshakes()
+                clients.cut_off_handshakes()
                 await asyncio.gather(*parts, return_exceptions=True)
     finally:
         await runner.cleanup()
 
 
-def _secure_greeting(certificate: ListenerCertificate, make: MakeVisitor, visitors: Visitors, within_s: float) -> Greet:
-    """Return the greeting of connections that speak TLS: a handshake, with the certificate of the moment."""
-    pace = RateLimiter(time.monotonic, INTERVAL_S)
+def _secure_greeting(certificate: ListenerCertificate, make: MakeClient, clients: Clients, within_s: float) -> Greet:
+    limiter = RateLimiter(time.monotonic, INTERVAL_S)
 
     async def greet(connection: socket.socket) -> None:
-        Handshake(connection, certificate.context, make, visitors, within_s, pace)
+        Handshake(connection, certificate.context, make, clients, within_s, limiter)
 
     return greet

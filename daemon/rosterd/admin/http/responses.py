@@ -1,4 +1,12 @@
-"""Conditional and sliced responses, and the check of the `Host` header."""
+"""Conditional and sliced responses, and the check of the `Host` header.
+
+- The `Host` check defeats DNS rebinding: an attacker's page can make its own name resolve to 127.0.0.1 and read
+  responses as same-origin, but its requests still carry the attacker's host name.
+- An ETag covers all fields except those that `api/schema` marks as volatile, so it is a weak validator (RFC 9110). A
+  client that needs the volatile figures sends no `If-None-Match`.
+- A large body is written in slices, each after the client has read the previous one. Written at once, it would be
+  buffered for each client that does not read, and copying it would block the event loop.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +21,13 @@ from typing import Any
 
 from aiohttp import ETag, web
 
-from rosterd.admin.http.connection import RateLimiter, visitor_of
+from rosterd.admin.http.connection import RateLimiter, client_of
 from rosterd.api.schema import without_volatile
 from rosterd.escaping import escaped
 
-# The check of the `Host` header: a page of another site must not read the interface through a browser.
-#
-# A browser sends the host name of the address bar. An attacker's page can make its own name resolve to 127.0.0.1 (DNS
-# rebinding) and then read the answers as if they came from its own site. The `Host` header of such a request has the
-# attacker's name, so the check refuses it.
-
 LOCALHOST = "localhost"
 MAX_SHOWN = 100
-"""Maximum number of characters of a refused name that the answer repeats."""
+"""Maximum number of characters of a refused name that the response repeats."""
 
 _AUTHORITY = re.compile(r"(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<name>[^\[\]:@/\s]+))(?::[0-9]{0,5})?")
 
@@ -65,26 +67,16 @@ def _is_address(text: str) -> bool:
     return True
 
 
-# Sends large answers in slices, one slice per turn.
-#
-# An answer of a megabyte that is written at once stays in memory once for each visitor that does not read it, and
-# copying
-# it blocks the event loop. With slices, the next slice is written when the visitor has read the previous one.
-
 SLICE_BYTES = 262_144
 
 
 class Sender:
-    """Sends answers at a pace."""
+    def __init__(self, limiter: RateLimiter) -> None:
+        self._limiter = limiter
 
-    def __init__(self, pace: RateLimiter) -> None:
-        """Take turns at `pace`, which all answers share."""
-        self._pace = pace
-
-    async def answer(
+    async def respond(
         self, request: web.Request, body: bytes, headers: Mapping[str, str], tag: ETag | None = None
     ) -> web.StreamResponse:
-        """Answer with a complete body."""
         if len(body) <= SLICE_BYTES or request.method == "HEAD":
             whole = web.Response(body=body, headers=headers)
             whole.etag = tag
@@ -93,7 +85,7 @@ class Sender:
         response.etag = tag
         response.content_length = len(body)
         rest = memoryview(body)
-        with suppress(ConnectionError):  # the visitor may leave meanwhile
+        with suppress(ConnectionError):  # the client may leave meanwhile
             await response.prepare(request)
             while rest:
                 await self.send(request, response, rest[:SLICE_BYTES])
@@ -102,16 +94,11 @@ class Sender:
         return response
 
     async def send(self, request: web.Request, response: web.StreamResponse, part: bytes | memoryview) -> None:
-        """Send one part of a prepared answer, after the visitor has read the parts before it."""
-        await self._pace.turn()
-        visitor_of(request).note_sent(len(part))
+        """Send one part of a prepared response, after the client has read the parts before it."""
+        await self._limiter.turn()
+        client_of(request).note_sent(len(part))
         await response.write(part)
 
-
-# JSON with an ETag: a client that polls gets 304 and no body while nothing has changed.
-#
-# The tag covers all fields but those that `api/schema` marks as volatile. It is therefore a weak validator
-# (`W/"..."`, RFC 9110). A client that needs the figures sends no `If-None-Match`.
 
 JSON_HEADERS = {"Content-Type": "application/json; charset=utf-8"}
 REVALIDATE = {"Cache-Control": "no-cache"}
@@ -119,18 +106,15 @@ REVALIDATE = {"Cache-Control": "no-cache"}
 
 @dataclass(frozen=True, slots=True)
 class Tagged:
-    """The body of an answer with its ETag."""
-
     body: bytes
     tag: ETag
 
     def unchanged(self, request: web.Request) -> web.Response | None:
-        """Return a 304 response if the client already has this answer, else None."""
         return unchanged(request, self.tag)
 
 
 def unchanged(request: web.Request, tag: ETag) -> web.Response | None:
-    """Return a 304 response if the client already has the answer with this tag, else None."""
+    """Return a 304 response if the client already has the response with this tag, else None."""
     known = request.if_none_match or ()
     if not any(each.value in (tag.value, "*") for each in known):
         return None
@@ -140,10 +124,10 @@ def unchanged(request: web.Request, tag: ETag) -> web.Response | None:
 
 
 def tag_of(*parts: object) -> ETag:
-    """Return the ETag of an answer; it changes whenever one of the parts changes that the answer is made from."""
+    """Return the ETag of a response; it changes whenever one of the parts changes that the response is made from."""
     return ETag(hashlib.sha256(repr(parts).encode()).hexdigest()[:16], is_weak=True)
 
 
-def tagged(answer: Mapping[str, Any], shape: type) -> Tagged:
-    """Return an answer of this shape as JSON with its ETag."""
-    return Tagged(json.dumps(answer).encode(), tag_of(without_volatile(answer, shape)))
+def tagged(respond: Mapping[str, Any], shape: type) -> Tagged:
+    """Return a response of this shape as JSON with its ETag."""
+    return Tagged(json.dumps(respond).encode(), tag_of(without_volatile(respond, shape)))

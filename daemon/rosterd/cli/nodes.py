@@ -1,28 +1,45 @@
-"""Waits until nodes are idle or back on every balancer, and announces an operator's action."""
+"""`rosterd drain`, `maint` and `ready`: set the state of nodes over Serf, and wait until they are idle or back.
+
+The daemons only follow the nodes' tags. Each balancer gives its own verdict on a node (`api/node_use.py`);
+`serf/server_use_query.py` says how the verdicts are combined.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import pwd
 import sys
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeAlias
+from pathlib import Path
+from typing import Any, TypeAlias
 
-from rosterd.errors import NodeInUse, NodeUnknown, SerfError, SerfUnreachable
+from rosterd.api.node_states import last_servers, refusals, states_answer
+from rosterd.cli.queries import Show, ask_daemon
+from rosterd.errors import (
+    DaemonUnreachable,
+    NodeInUse,
+    NodeIsLast,
+    NodeUnknown,
+    NodeUnmoved,
+    SerfError,
+    SerfUnreachable,
+)
+from rosterd.escaping import escaped
 from rosterd.members.table import ROLE, lost_balancers
-from rosterd.model import MemberRecord
+from rosterd.model import AdminState, MemberRecord
 from rosterd.model.member import ServerUse
 from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.node_names import Node, find, nodes_of
+from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import ask_balancers, members, send_event
 from rosterd.serf.server_use_query import CLOSE, QUERY, Unknown, payload_for, use_in
-
-# Waits until nodes are idle or back on every balancer.
-#
-# Each balancer gives its own verdict (`api/node_use.py`); `serf/server_use_query.py` says how they add up.
+from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
+from rosterd.settings import SerfSettings, load
 
 INTERVAL_S = 0.5
 """Time between two rounds of queries."""
@@ -31,7 +48,7 @@ ANSWER_WITHIN_S = 2.0
 """How long the balancers may take to answer one query."""
 
 SETTLE_S = 10.0
-"""How long to ask again where nothing is left to wait for but answers, which can be lost."""
+"""How long to retry when only responses are missing; they can be lost."""
 
 SILENT = Unknown("it does not answer: its rosterd is stopped, or is of the first release")
 LOST = Unknown("its Serf agent has failed, and its HAProxy may still send requests")
@@ -46,24 +63,23 @@ class AgentAccess:
 
 
 ShowLine: TypeAlias = Callable[[str], None]
-"""Shows a line of progress."""
 
 _Judge: TypeAlias = Callable[[ServerUse | Unknown], str]
-"""Returns what is missing by the answer of one balancer; empty if nothing is."""
+"""Returns what is missing by the response of one balancer; empty if nothing is."""
 
 
 @dataclass(slots=True)
 class Waiter:
-    """Asks the balancers about nodes. Those named in `skipped` do not count while they give no verdict.
+    """Polls the balancers about nodes. Balancers in `skipped` are ignored while they give no verdict.
 
-    Each wait raises NodeInUse when its time is over, with a line for each node that says what is missing where.
+    Each wait raises NodeInUse when it times out, with a line for each node that says what is missing where.
     """
 
     agent: AgentAccess
     show_line: ShowLine
     skipped: Collection[str] = ()
     uses: dict[str, list[ServerUse | Unknown]] = field(default_factory=dict)
-    """The last answers about each name."""
+    """The last responses about each name."""
     _found: dict[str, Node] = field(default_factory=dict)
 
     async def joined(self, names: Sequence[str], within_s: float) -> tuple[Node, ...]:
@@ -96,9 +112,9 @@ class Waiter:
             await self._until(partial(problems, query=CLOSE), SETTLE_S)
 
     async def back(self, names: Sequence[str], since: float, within_s: float, *, drained: bool = False) -> None:
-        """Wait until the nodes are back by checks that began after `since`, a time of the event loop's clock.
+        """Wait until the nodes are back, by health checks that began after `since` on the event loop's clock.
 
-        For nodes that are still `drained`, the checks are all that counts.
+        For nodes that are still `drained`, only the health checks count.
         """
 
         async def problems() -> list[str]:
@@ -110,7 +126,7 @@ class Waiter:
         await self._until(problems, within_s)
 
     def has_service(self, name: str) -> bool:
-        """Return whether a balancer had a service for the node in the last answers, or a skipped one may have."""
+        """Return whether a balancer had a service for the node in the last responses, or a skipped one may have."""
         return any(isinstance(use, Unknown) or use.services for use in self.uses[name])
 
     async def _until(self, find_problems: Callable[[], Awaitable[list[str]]], within_s: float) -> None:
@@ -152,11 +168,11 @@ class Waiter:
                     continue
             node = self._found[name]
             payload = payload_for(node.name, node.services)
-            answers = await ask_balancers(
+            responses = await ask_balancers(
                 self.agent.address, self.agent.auth_key, query, payload, alive, ANSWER_WITHIN_S
             )
             uses = self.uses[name] = [
-                use_in(answers[each.name]) if each.name in answers else SILENT if each.is_alive else LOST
+                use_in(responses[each.name]) if each.name in responses else SILENT if each.is_alive else LOST
                 for each in balancers
             ]
             if missing := "; ".join(self._missing(balancers, uses, judge)):
@@ -191,7 +207,7 @@ def _not_back(use: ServerUse | Unknown, *, elapsed_s: float, drained: bool) -> s
 
 
 async def announce_act(agent: AgentAccess, act: str, reason: str) -> None:
-    """Send the event. The act is done in any case, so a failure is only a warning."""
+    """Send an audit event. The command has already taken effect, so a failure is only a warning."""
     try:
         await send_event(agent.address, agent.auth_key, EVENT, lambda node: payload_of(Act(act, _user(), node, reason)))
     except SerfError as error:
@@ -206,3 +222,107 @@ def _user() -> str:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
         return f"user {os.getuid()}"
+
+
+def refuse_last(settings_file: Path | None, names: Sequence[str]) -> None:
+    """Raise NodeIsLast if a service would have no healthy server without these nodes.
+
+    The check is skipped without a local daemon: the commands also work on web nodes.
+    """
+    with contextlib.suppress(DaemonUnreachable):
+        if lines := last_servers(*status_and_members(settings_file), names):
+            raise NodeIsLast("\n".join(lines))
+
+
+def wait_idle(
+    settings_file: Path | None, names: Sequence[str], within_s: float, skipped: Sequence[str], *, close: bool
+) -> None:
+    """Wait until the nodes are idle on every balancer. Raises NodeInUse."""
+    asyncio.run(waiter_for(settings_file, skipped).idle(names, within_s, close=close))
+
+
+def ready_and_wait(
+    settings_file: Path | None,
+    names: Sequence[str],
+    within_s: float,
+    skipped: Sequence[str],
+    set_ready: Callable[[], None],
+) -> None:
+    """Wait for the nodes to join, call `set_ready`, and wait until they are back. Raises NodeInUse."""
+    waiter, began_at = waiter_for(settings_file, skipped), time.monotonic()
+    asyncio.run(waiter.joined(names, within_s))
+    set_ready()
+    asyncio.run(waiter.back(names, began_at, began_at + within_s - time.monotonic()))
+
+
+def status_and_members(settings_file: Path | None) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    return ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
+
+
+def waiter_for(settings_file: Path | None, skipped: Sequence[str]) -> Waiter:
+    return Waiter(_agent(load(settings_file).serf), _show_line, skipped)
+
+
+def _agent(serf: SerfSettings) -> AgentAccess:
+    return AgentAccess(serf.host_port, serf.plain_auth_key)
+
+
+def _show_line(text: str) -> None:
+    """Show progress; the terminal may be gone meanwhile."""
+    with contextlib.suppress(OSError):
+        sys.stderr.write(f"{escaped(text)}\n")
+        sys.stderr.flush()
+
+
+def note_act(settings_file: Path | None, act: str, reason: str) -> None:
+    """Add an entry to the audit log of every balancer."""
+    asyncio.run(announce_act(_agent(load(settings_file).serf), act, reason))
+
+
+def set_state(
+    settings_file: Path | None, names: Sequence[str], word: str, within_s: float, show: Show, reason: str = ""
+) -> None:
+    """Make nodes set their tag `state` to `word`, and wait until the cluster shows it.
+
+    Every balancer logs it, with the `reason`.
+
+    Raises:
+        NodeUnknown: no alive node has one of the names, or several have it; no node was changed.
+        NodeUnmoved: at least one node does not have the state; the others have it.
+    """
+    serf, state = load(settings_file).serf, AdminState(word)
+    agent, timeouts = _agent(serf), ChangeTimeouts(serf.request_timeout_s, within_s)
+    outcomes = asyncio.run(change_state(agent.address, agent.auth_key, names, state, timeouts))
+    asyncio.run(announce_act(agent, f"{word} {' '.join(names)}", reason))
+    show(states_answer(outcomes, state))
+    whole = [each for each in outcomes if not each.node.services and not isinstance(each, NotShown)]
+    if state is AdminState.DRAIN:
+        asyncio.run(_keep_drained(agent, [each.node.node for each in whole if not isinstance(each, Shown)]))
+    for node in (each.node for each in whole if state is AdminState.READY):
+        for service, other in node.service_states.items():
+            if other != state.value:
+                _show_line(
+                    f"{node.node}/{service} keeps its state {other}, until `rosterd ready {node.node}/{service}`"
+                )
+    if problems := refusals(outcomes, state):
+        raise NodeUnmoved("\n".join(problems))
+
+
+async def _keep_drained(agent: AgentAccess, nodes: Sequence[str]) -> None:
+    await asyncio.gather(*(keep_drained(agent.address, agent.auth_key, node) for node in nodes))
+
+
+def refuse_unknown_services(settings_file: Path | None, names: Sequence[str]) -> None:
+    """Raise NodeUnknown for a service that the daemon here does not have; without a daemon, that is not known.
+
+    A service for which some node has a state is accepted, so that the state can be ended after the service has.
+    """
+    services = {service for name in names for service in name.split("/")[1:]}
+    if not services:
+        return
+    with contextlib.suppress(DaemonUnreachable):
+        known = [service["name"] for service in ask_daemon(settings_file, "/v1/status?limit=1")["services"]]
+        agent = _agent(load(settings_file).serf)
+        nodes = nodes_of(asyncio.run(members(agent.address, agent.auth_key)))
+        if unknown := sorted(services.difference(known, *(node.service_states for node in nodes))):
+            raise NodeUnknown(f"there is no service {', '.join(map(repr, unknown))}; there are: {', '.join(known)}")
