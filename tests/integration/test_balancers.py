@@ -48,4 +48,4 @@ def test_each_balancer_sees_what_the_others_serve(tmp_path: Path) -> None:
         one.daemon.wait_event("balancers.agreed")
 
         assert two.daemon.end() == 0
-        one.until(lambda: "does not answer" in str(table(one).get("differences")), "the missing answer to be reported")
+        one.until(lambda: "is unreachable" in str(table(one).get("differences")), "the missing answer to be reported")
