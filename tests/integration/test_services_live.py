@@ -110,7 +110,7 @@ def test_plan_prints_the_change_of_an_edit(balancer: Balancer, tmp_path: Path) -
     planned = json.loads(subprocess.run(command, capture_output=True, timeout=60, check=False).stdout)
     if is_live(balancer):
         assert planned["action"] == "runtime"
-        added, published, _check_host, host = planned["commands"]
+        added, published, _check_host, _lookup, host = planned["commands"]
         assert added.startswith("add backend shop from http:")
         assert (published, host.split()[-1]) == ("publish backend shop", "shop")
     else:
@@ -139,7 +139,7 @@ def test_service_whose_backend_haproxy_refuses_is_added_by_one_reload(balancer: 
 def test_service_that_the_template_names_cannot_be_removed_from_the_settings(balancer: Balancer) -> None:
     """HAProxy refuses the text without it, so the daemon must not remove the service at run time either."""
     set_services(balancer, NODES, service("shop"))
-    default = "    default_backend {{ http_services[0].name }}\n"
+    default = "    default_backend {{ fallback }}\n"
     template = balancer.template.read_text(encoding="utf-8")
     assert default in template
     balancer.edit_template(template.replace(default, f"    use_backend shop if {{ path_beg /shop }}\n{default}"))
