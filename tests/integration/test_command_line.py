@@ -634,10 +634,10 @@ class TestBesideDaemon:
         with answering(node.listen, each_status):
             result = node.runs("status")
         assert result.exit_code == 0
-        assert "state    not all servers checked yet, in sync\n" in result.stdout
+        assert result.stdout.startswith("health checks pending, in sync\n")
         lines = [line for line in result.stdout.splitlines() if "10.0.0." in line and "quarantined:" not in line]
         rows = [line.split() for line in lines]
-        assert [(row[0], " ".join(row[1:-6])) for row in rows] == [
+        assert [(row[0], " ".join([row[1], *row[8:]])) for row in rows] == [
             ("alive", "unknown"),
             ("bad", "unknown kept: quarantined"),
             ("failed", "unknown kept: failed"),
@@ -656,8 +656,8 @@ class TestBesideDaemon:
         assert (result.exit_code, as_json.exit_code) == (1, 1)
         assert json.loads(as_json.stdout)["ready"] is False
         assert ", not ready\n" in result.stdout
-        assert "has not answered for 10 s: no agent at 127.0.0.1:7373" in result.stdout
-        assert "last action failed: the disk is full\n" in result.stdout
+        assert "unreachable for 10 s: no agent at 127.0.0.1:7373" in result.stdout
+        assert "apply failed: the disk is full\n" in result.stdout
         assert "quarantined: bad at 10.0.0.2: tag port 'x' is not a number from 1 to 65535\n" in result.stdout
 
     def test_status_while_the_agent_does_not_answer_for_a_moment_is_ready(self, node: Node) -> None:
@@ -667,7 +667,7 @@ class TestBesideDaemon:
             result = node.runs("status")
         assert result.exit_code == 0
         assert ", in sync\n" in result.stdout
-        assert "has not answered for 10 s: no agent" in result.stdout
+        assert "unreachable for 10 s: no agent" in result.stdout
 
     def test_status_before_the_first_decision_is_printed(self, node: Node) -> None:
         """It has no servers, and there is no traceback."""
@@ -676,7 +676,7 @@ class TestBesideDaemon:
         ):
             result = node.runs("status")
         assert result.exit_code == 1
-        assert "plan     reload\n" in result.stdout
+        assert "reload pending" in result.stdout
 
     def test_empty_member_table_is_printed(self, node: Node) -> None:
         """A daemon without members is no error."""

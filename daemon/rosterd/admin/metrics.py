@@ -20,8 +20,8 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
-from rosterd.api.certificates import first_to_expire
 from rosterd.api.overview import PASSING, Overview
+from rosterd.api.status import first_to_expire
 from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker

@@ -23,10 +23,9 @@ import click
 
 from rosterd.admin.client import asked
 from rosterd.admin.http.listener import certificate_of
-from rosterd.api.certificates import SOON_S, day_of
 from rosterd.api.members import MAX_FILE_BYTES, records_in, records_of
-from rosterd.api.problems import OPEN_GOSSIP
-from rosterd.api.status import dry_run_answer
+from rosterd.api.problems import OPEN_GOSSIP, SOON_S
+from rosterd.api.status import day_of, dry_run_answer
 from rosterd.certificates.admission import Admission
 from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers, file_of
 from rosterd.certificates.folder import NOTHING_FOUND
