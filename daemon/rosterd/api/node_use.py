@@ -124,7 +124,10 @@ def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: Server
         stages = stages_of(report, report.table.entries[name])
         return next((each.text for each in stages if each.service == service.name and not each.holds), "not added yet")
     if stat.status.startswith("MAINT"):
-        return "in maintenance"
+        member = report.table.entries[name].subject
+        is_drained = isinstance(member, Member) and member.tags_for(service.name).state is AdminState.DRAIN
+        # With cookies a drain is maintenance, in which no check runs; the server awaits one when the drain ends.
+        return "" if is_drained and service.sticky == "cookie" else "in maintenance"
     running = _running(report, service.name, name)
     if running is None or running.check_off:
         return "its health check is not running"

@@ -97,9 +97,12 @@ class SetEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class SetState:
+    """With `awaits_check`, the server gets no requests until a health check passes."""
+
     service: str
     name: str
     state: AdminState
+    awaits_check: bool = False
 
 
 @dataclass(frozen=True, slots=True)

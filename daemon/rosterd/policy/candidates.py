@@ -74,7 +74,7 @@ def ambiguous_ports(services: Iterable[ServiceSettings]) -> Iterator[str]:
     """Yield a warning for each service in which the tag `port` counts for only some of the members."""
     earlier: list[ServiceSettings] = []
     for service in services:
-        if not any(each.match.items() <= service.match.items() for each in earlier):
+        if not any(each.match and each.match.items() <= service.match.items() for each in earlier):
             for other in (each for each in earlier if each.port != service.port and _overlap(each, service)):
                 yield (
                     f"services: in {service.name}, the tag `port` counts only for members that do not match "

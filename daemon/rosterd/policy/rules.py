@@ -23,6 +23,7 @@ from rosterd.policy.exclusions import LOCAL_PORT, NAME_IN_TEMPLATE, OUTSIDE_NETW
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.settings.servers import static_name
 
 # --- flap damping ------------------------------------------------------------------------------------------------
 
@@ -375,19 +376,28 @@ class Minimum:
 LARGEST_ID = 2**31 - 1
 """HAProxy keeps a server's id in a signed 32-bit integer."""
 
+RING_POSITIONS = 2**20
+"""With `hash-type consistent`, a server's place on the ring depends only on its id modulo this number."""
+
 
 def with_ids(
     servers: Iterable[Server],
     served: Mapping[str, Server],
     reserved: Container[int] = (),
     others: OtherServers = NO_OTHERS,
+    *,
+    on_ring: bool = False,
 ) -> tuple[Server, ...]:
     """Assign ids; a new server's id depends only on its name and on collisions.
 
     `reserved` are the ids of the backend's static servers: a server that has one of these gets another.
+    With `on_ring`, address and port decide the place on the hash ring, so that it outlives the name of an agent;
+    `hash-key addr-port` would need HAProxy 3.0.
     """
     servers = tuple(servers)
+    places = {each.name: _hash(f"{each.address}:{each.port}") % RING_POSITIONS for each in servers if on_ring}
     kept = {server.name for server in servers if server.name in served and served[server.name].id not in reserved}
+    kept -= {name for name in kept.intersection(places) if served[name].id % RING_POSITIONS != places[name]}
     taken = {served[name].id for name in kept}
 
     def is_free(number: int) -> bool:
@@ -398,17 +408,23 @@ def with_ids(
         if server.name in kept:
             numbered.append(server)
             continue
-        number = free_id(server.name, is_free)
+        number = free_id(server.name, is_free, places.get(server.name))
         taken.add(number)
         numbered.append(replace(server, id=number))
     return tuple(numbered)
 
 
-def free_id(name: str, is_free: Callable[[int], bool]) -> int:
-    number = int.from_bytes(blake2b(name.encode(), digest_size=4).digest(), "big") % LARGEST_ID + 1
-    while not is_free(number):
-        number = number % LARGEST_ID + 1
+def free_id(name: str, is_free: Callable[[int], bool], place: int | None = None) -> int:
+    number, step = _hash(name) % LARGEST_ID + 1, 1
+    if place is not None:
+        number, step = number - number % RING_POSITIONS + place, RING_POSITIONS
+    while not (number and is_free(number)):
+        number = (number + step) % (LARGEST_ID + 1)
     return number
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(blake2b(text.encode(), digest_size=4).digest(), "big")
 
 
 # --- all rules ---------------------------------------------------------------------------------------------------
@@ -450,16 +466,26 @@ class Rules:
         spares = [each for each in allowed if each.is_spare]
         inside, damped = admitted(name, [each for each in allowed if not each.is_spare], served, view, others)
         rivals, displaced = one_per_endpoint(name, [*inside, *spares], served, view.history, others)
-        needed = Minimum(name, service.min_servers, view, others).without_unneeded_spares(rivals)
+        static = sum(view.answering.get((name, static_name(each)), False) for each in service.static_servers)
+        beside = replace(others, answering=others.answering + static) if static else others
+        needed = Minimum(name, service.min_servers, view, beside).without_unneeded_spares(rivals)
         winners, full = Maximum(name, service.max_servers, served, self.table.entries, view, others).limited(needed)
         of_template = view.template_servers.get(name, {}).values()
         reserved = frozenset(number for number in of_template if number is not None)
-        numbered = with_ids((winner.server for winner in winners), served, reserved, others)
+        servers = (winner.server for winner in winners)
+        if service.sticky == "cookie":  # HAProxy keeps sending the requests with its cookie to a server with weight 0
+            servers = (_drain_as_maint(each) for each in servers)
+        numbered = with_ids(servers, served, reserved, others, on_ring=service.sticky == "source")
         return ServiceDecision(
             servers=tuple(_with_manual_states(name, numbered, view.by_hand)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
+
+
+def _drain_as_maint(server: Server) -> Server:
+    is_drained = server.state is AdminState.DRAIN and not server.is_by_hand
+    return replace(server, state=AdminState.MAINT) if is_drained else server
 
 
 def _with_manual_states(

@@ -17,15 +17,17 @@ from rosterd.members.validation import NAME, RESERVED_NAMES, denial_reason
 from rosterd.model import Address
 from rosterd.recording.frames import Frame, Json
 from rosterd.settings import ServiceSettings
+from rosterd.settings.servers import static_name
 
 MEANINGFUL_TAGS = frozenset({"node", "port", "weight", "state"})
 
 
 def anonymized(frames: Sequence[Frame], key: bytes) -> list[Frame]:
     """Return the frames with other names and addresses; `key` is secret, and makes each recording different."""
-    names = _renamed(_names(frames), "node")
+    static = sorted({static_name(each) for service in _settings_in(frames) for each in service.static_servers})
+    names = {**_renamed(_names(frames), "node"), **{name: f"static-{n}:1" for n, name in enumerate(static, 1)}}
     services = _renamed(_services(frames), "service")
-    tags = _matched_tags(frames) | MEANINGFUL_TAGS
+    tags = MEANINGFUL_TAGS.union(*(service.match for service in _settings_in(frames)))
 
     @cache
     def address(text: str) -> str:
@@ -103,6 +105,9 @@ class _Anonymizer:
         return [line[0], self._address(line[1]), *line[2:5]]
 
     def _settings(self, service: Json) -> Json:
+        if static := ServiceSettings.model_validate(service).static_servers:
+            service = {**service, "static_servers": [self._name(static_name(each)) for each in static]}
+        service = {key: value for key, value in service.items() if key != "server_tls"}
         return {**service, "name": self._service(service["name"]), "hosts": [], "tags": {}, "spill_priority": []}
 
     def _entry(self, row: Json) -> Json:
@@ -172,8 +177,8 @@ def _services(frames: Iterable[Frame]) -> Iterable[str]:
         yield from (service["name"] for service in frame["set"].get("settings", {}).get("services", ()))
 
 
-def _matched_tags(frames: Iterable[Frame]) -> frozenset[str]:
+def _settings_in(frames: Iterable[Frame]) -> Iterable[ServiceSettings]:
     services: Iterable[Any] = (
         service for frame in frames for service in frame["set"].get("settings", {}).get("services", ())
     )
-    return frozenset(tag for service in services for tag in ServiceSettings.model_validate(service).match)
+    return map(ServiceSettings.model_validate, services)

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from rosterd.model import (
@@ -89,6 +89,8 @@ class PlanningContext:
     two servers could take traffic where the configuration allows one, such as two writers of a database."""
     awaited: frozenset[str] = frozenset()
     """Services to which the coming reload adds static servers."""
+    cookies: Container[str] = ()
+    """Services whose servers keep their clients at weight 0, so that only maintenance drains them."""
     polled_at: float = math.inf
     latency_s: float = 0.0
     """The latency of the last poll. A busy HAProxy starts its checks late too."""
@@ -212,10 +214,15 @@ class RuntimeStep:
             self._act(SetWeight(service, name, 0))
             weight = 0
         if found.state is not state:
-            self._act(SetState(service, name, state))
+            # No check ran in maintenance, and a roll has restarted the application meanwhile.
+            is_back = service in self._context.cookies and (found.state, state) == (AdminState.MAINT, AdminState.READY)
+            self._act(SetState(service, name, state, is_back and "check" in self._options(service, name)))
         self._update_checks((service, name), found)
         if weight != server.weight or found.is_untried:
             self._update_weight(service, server, found, weight)
+
+    def _options(self, service: str, name: str) -> Sequence[str]:
+        return self._desired.contents.options.get((service, name), ()) if self._desired.contents else ()
 
     def _update_checks(self, key: ServerKey, found: RunningServer) -> None:
         if key in self._desired.forced:
@@ -270,6 +277,9 @@ class RuntimeStep:
         )
         if server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
+            self.waits.append(Wait(service, name, "running requests"))
+        elif service in self._context.cookies and server.state is not AdminState.MAINT:
+            self._take_out(service, name, server.weight)
             self.waits.append(Wait(service, name, "running requests"))
         elif server.weight > 0 and server.state is AdminState.READY:
             self._act(SetWeight(service, name, 0))

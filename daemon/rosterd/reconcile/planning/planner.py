@@ -156,6 +156,7 @@ def _plan(
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
         context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
+        context = replace(context, cookies={each.name for each in inputs.settings.services if each.sticky == "cookie"})
         plan = compare(desired, running, context, reasons)
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
