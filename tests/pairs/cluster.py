@@ -87,7 +87,10 @@ class Cluster:
     def __init__(self, directory, service):
         self.service = {"name": "nodes", "check": {"path": "/check", "interval_s": 1.0, "timeout_s": 10.0}, **service}
         proxy = {"socket_timeout_s": 2.0, "connect_timeout_s": 10.0}
-        self.balancer = Balancer(directory, {"services": [self.service], "proxy": proxy})
+        services = [self.service]
+        if percent := self.service.pop("canary", 0):
+            services.append({"name": "new", "match": {"role": "new"}, "canary_of": "nodes", "canary_percent": percent})
+        self.balancer = Balancer(directory, {"services": services, "proxy": proxy})
         self.balancer.agent.tags = {**self.balancer.agent.tags, "zone": ZONES[0]}
         self.daemon, self.haproxy, self.until = self.balancer.daemon, self.balancer.haproxy, self.balancer.until
         self.nodes = [Node(f"web{number}", zone) for number, zone in enumerate(ZONES)]
@@ -194,7 +197,7 @@ class Cluster:
 
     async def _client(self, numbers, found, method, path, pause_s=0.0):
         """Send requests on one keep-alive connection, and on a new one when that ends."""
-        writer = None
+        writer, path = None, self.service.get("paths", [""])[0] + path
         for _ in numbers:
             head = ""
             with suppress(OSError, asyncio.IncompleteReadError):

@@ -73,6 +73,8 @@ FEATURES = {
     ),
     "zones": Feature({"prefer": "zone", "spill_below": 0.2}, reasons={REMOTE: "other_zone"}, parts={REMOTE: 0.0}),
     "ejection": Feature({"error_limit": 0.2}, _fail_requests, {SICK: "ejected"}, {SICK: 0.0}),
+    # Without its prefix a request would get 404. The canary has no server, so all its requests have to come back.
+    "routes": Feature({"paths": ["/api"], "strip_path": True, "canary": 50}, algorithms=ALGORITHMS),
     "waiting": Feature({"wait_for_server_s": 5}, algorithms=ALGORITHMS),
 }
 
