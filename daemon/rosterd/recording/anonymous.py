@@ -108,7 +108,8 @@ class _Anonymizer:
         if static := ServiceSettings.model_validate(service).static_servers:
             service = {**service, "static_servers": [self._name(static_name(each)) for each in static]}
         service = {key: value for key, value in service.items() if key != "server_tls"}
-        return {**service, "name": self._service(service["name"]), "hosts": [], "tags": {}, "spill_priority": []}
+        names = {key: self._service(service[key]) for key in ("name", "canary_of") if service.get(key)}
+        return {**service, **names, "hosts": [], "paths": [], "strip_path": False, "tags": {}, "spill_priority": []}
 
     def _entry(self, row: Json) -> Json:
         if (record := row["record"]) is None:
