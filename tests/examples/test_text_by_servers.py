@@ -255,7 +255,7 @@ def test_difference_that_remains_after_a_reload_causes_no_further_reload(started
     balancer.until(lambda: balancer.answering(4) == {web.address}, "answers of the member")
     text = balancer.template.read_text(encoding="utf-8")
     mark = balancer.daemon.mark()
-    balancer.edit_template(text.replace("maxconn 4096", "maxconn 4000"))
+    balancer.edit_template("# edited\n" + text)
     event = balancer.daemon.wait_event("config.candidate_rejected", mark)
     assert "a server line has no `id" in event["error"]
     balancer.until(lambda: balancer.daemon.status()["plan"]["left"], "the difference in the status")
