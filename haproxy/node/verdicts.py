@@ -43,7 +43,7 @@ class Verdict:
         return f"{state}; {self.sessions} in progress" if self.not_idle else f"{state}; idle"
 
 
-SILENT = Verdict("it does not answer: its rosterd is stopped, or is of the first release")
+SILENT = Verdict("it does not respond: its rosterd is stopped or too old")
 LOST = Verdict("its Serf agent has failed, and its HAProxy may still send requests")
 NO_BALANCER = "the agent knows no balancer: `journalctl -u rosterd-agent` says why"
 NO_SERVICE = "no balancer has a service in which this node is ready: see `match` in their settings"
@@ -73,7 +73,7 @@ def verdict_in(response: str) -> Verdict:
         case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields:
             return Verdict("it runs an older rosterd, which cannot tell", serves, sessions)
         case _:
-            return Verdict("its answer is not valid")
+            return Verdict("its response is invalid")
 
 
 def printable(text: str) -> str:
@@ -113,4 +113,4 @@ def _unknown(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> Itera
         yield NO_BALANCER
     for name, verdict in verdicts.items():
         if verdict.unknown and name not in skipped:
-            yield f"{name}: {verdict} (to go on without it: --skip-balancer {name})"
+            yield f"{name}: {verdict} (to continue without it: --skip-balancer {name})"

@@ -108,10 +108,10 @@ async def test_each_of_several_nodes_has_its_own_result(wire: Wire) -> None:
 @pytest.mark.parametrize(
     ("handler", "why"),
     [
-        (None, "web1 got the query and did not answer within 5 s: its agent has no handler for rosterd-state"),
+        (None, "web1 received the query but did not respond within 5 s: its agent has no handler for rosterd-state"),
         (
             Handler.FAILS,
-            "web1 got the query and did not answer within 5 s: its agent has no handler for rosterd-state",
+            "web1 received the query but did not respond within 5 s: its agent has no handler for rosterd-state",
         ),
         (Handler.LIES, "web1 says that it is done, but its tag `state` is not seen here within 5 s"),
         (Handler.REFUSES, "web1 refused: [Errno 2] No such file or directory: '/no/such/file'"),
@@ -179,7 +179,7 @@ async def test_wrong_key_is_refused(wire: Wire) -> None:
 async def test_agent_that_hangs_is_an_error_at_the_deadline(wire: Wire) -> None:
     wire.pause()
     began = time.monotonic()
-    with pytest.raises(SerfUnreachable, match=r"no answer within (2|1\.\d+) s; is it running"):
+    with pytest.raises(SerfUnreachable, match=r"no response within (2|1\.\d+) s; is it running"):
         await set_state(wire, AdminState.DRAIN, "web1", patience=HASTY)
     assert time.monotonic() - began < PATIENCE.nodes_s
 
@@ -202,7 +202,7 @@ async def test_results_before_the_loss_of_the_agent_are_returned(wire: Wire, *, 
     assert isinstance(drained, Shown)
     assert isinstance(open_one, NotShown)
     assert open_one.why.startswith(f"web2 may have done it or not: Serf agent at {wire.rpc_address[0]}:")
-    assert re.search(r"no answer to `members` within 2 s$" if hangs else "(closed|reset)", open_one.why)
+    assert re.search(r"no response to `members` within 2 s$" if hangs else "(closed|reset)", open_one.why)
 
 
 async def test_error_for_an_agent_that_does_not_run_names_the_setting(wire: Wire) -> None:

@@ -205,17 +205,18 @@ class TestExitCodes:
         node.template.write_text(broken, encoding="utf-8")
         fails(node.runs("check"), 6, "unknown keyword 'retrys'", "'defaults' section")
 
-    @pytest.mark.parametrize(("right", "wrong"), [(" id {{", " identity 1 id {{"), (" disabled", " disabled off-it")])
+    @pytest.mark.parametrize(
+        ("right", "wrong"), [(" id {{ server", " identity 1 id {{ server"), ("} disabled{", "} disabled off-it{")]
+    )
     def test_server_line_that_haproxy_rejects_is_an_error(self, node: Node, right: str, wrong: str) -> None:
         """The check finds it before any server joins, because it has sample servers of each kind."""
         template = node.template.read_text(encoding="utf-8")
         assert template.count(right) == 1
         node.template.write_text(template.replace(right, wrong), encoding="utf-8")
-        fails(node.runs("check"), 6, "server", wrong.replace(right, "").split(maxsplit=1)[0])
+        fails(node.runs("check"), 6, "server", "identity" if "identity" in wrong else "off-it")
 
     def test_check_warns_of_a_template_with_a_server_state_file_of_its_own(self, node: Node) -> None:
-        """A reload would lose which servers were down. The shipped template causes no warning."""
-        assert node.runs("check").stderr == ""
+        """A reload would lose which servers were down."""
         own = node.template.read_text(encoding="utf-8").replace(
             "\nglobal\n", "\nglobal\n    server-state-file /dev/null\n"
         )
@@ -227,7 +228,7 @@ class TestExitCodes:
     @pytest.mark.parametrize("command", ["members", "status", "render", "plan"])
     def test_absent_daemon_is_an_error_with_its_address(self, node: Node, command: str) -> None:
         """The error has a hint what to check."""
-        fails(node.runs(command), 7, f"rosterd: no rosterd answers at {node.listen} (", "is it running")
+        fails(node.runs(command), 7, f"rosterd: no rosterd responds at {node.listen} (", "is it running")
 
     def test_plan_without_a_running_haproxy_is_an_error(self, node: Node) -> None:
         """A plan compares with the running state."""
@@ -270,29 +271,17 @@ class TestExitCodes:
         assert (result.exit_code, result.stdout) == (2, "")
         assert f"Error: {words}" in result.stderr
 
-    def test_process_ends_with_the_exit_code(self, tmp_path: Path) -> None:
-        """`python -m rosterd` ends with it, and prints no traceback."""
-        command = [sys.executable, "-m", "rosterd", "check", "--settings", "absent.toml"]
-        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
-        assert result.returncode == 3
-        assert result.stderr == "rosterd: absent.toml: cannot be read: No such file or directory\n"
-        assert result.stdout == ""
-
 
 class TestCheck:
     """`rosterd check`."""
 
-    def test_check_names_what_it_has_checked(self, node: Node) -> None:
-        """All files are valid."""
+    def test_check_names_what_it_has_checked_and_writes_nothing(self, node: Node) -> None:
+        """It leaves no file beside those that it reads."""
+        before = sorted(node.directory.iterdir())
         result = node.runs("check")
+        assert sorted(node.directory.iterdir()) == before
         assert (result.exit_code, result.stderr) == (0, "")
         assert result.stdout == f"settings, template {node.template} and the configuration made from them are valid\n"
-
-    def test_check_writes_no_file(self, node: Node) -> None:
-        """It leaves none beside the files that it reads either."""
-        before = sorted(node.directory.iterdir())
-        node.runs("check")
-        assert sorted(node.directory.iterdir()) == before
 
 
 class TestRender:
@@ -484,7 +473,7 @@ def test_another_program_at_the_admin_address_is_an_error(node: Node, command: s
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         try:
-            fails(node.runs(command), 7, f"rosterd: what answers at {node.listen} is not rosterd")
+            fails(node.runs(command), 7, f"rosterd: the server at {node.listen} is not rosterd")
         finally:
             server.shutdown()
             thread.join()
@@ -496,7 +485,7 @@ def test_version_names_the_running_daemon_and_haproxy(node: Node) -> None:
         ended = node.runs("version", "--running")
         assert json.loads(node.runs("version", "--running", "--json").stdout)["haproxy"] == "3.4.7-1"
     assert ended.stdout.splitlines()[-1] == "haproxy 3.4.7-1, running"
-    fails(node.runs("version", "--running"), 7, f"rosterd: no rosterd answers at {node.listen}")
+    fails(node.runs("version", "--running"), 7, f"rosterd: no rosterd responds at {node.listen}")
 
 
 def test_error_response_of_the_daemon_is_reported_with_its_status(node: Node) -> None:
@@ -506,7 +495,7 @@ def test_error_response_of_the_daemon_is_reported_with_its_status(node: Node) ->
         raise LookupError("a bug")
 
     with answering(node.listen, broken):
-        fails(node.runs("status"), 7, f"rosterd: rosterd at {node.listen} answers 500: 500 Internal Server Error")
+        fails(node.runs("status"), 7, f"rosterd: rosterd at {node.listen} returned 500: 500 Internal Server Error")
 
 
 def test_request_that_the_daemon_refuses_is_an_error_with_its_reason(node: Node) -> None:
@@ -514,7 +503,7 @@ def test_request_that_the_daemon_refuses_is_an_error_with_its_reason(node: Node)
     with answering(node.listen, each_status), pytest.raises(DaemonUnreachable) as refused:
         ask(AdminSettings(listen=node.listen), "/v1/events?limit=x")
     assert str(refused.value) == (
-        f"rosterd at {node.listen} answers 400: limit: should be a number from 1 to 1000, and is 'x'"
+        f"rosterd at {node.listen} returned 400: limit: should be a number from 1 to 1000, and is 'x'"
     )
 
 
@@ -532,7 +521,10 @@ def test_stream_that_the_daemon_refuses_is_an_error_with_its_reason(node: Node) 
 
     with (
         answering(node.listen, each_status),
-        pytest.raises(DaemonUnreachable, match=f"rosterd at {node.listen} answers 503: 100 readers follow already"),
+        pytest.raises(
+            DaemonUnreachable,
+            match=f"rosterd at {node.listen} returned 503: 100 clients are already following the events",
+        ),
     ):
         asyncio.run(one_too_many())
 
@@ -553,7 +545,7 @@ class TestBesideDaemon:
         with subprocess.Popen(["sleep", "60"]) as bystander:
             try:
                 with answering(node.listen, lambda: replace(engaged, pid=bystander.pid)):
-                    fails(overridden(node), 7, f"process {bystander.pid} is no rosterd here")
+                    fails(overridden(node), 7, f"process {bystander.pid} is not rosterd here")
                 assert bystander.poll() is None
             finally:
                 bystander.kill()

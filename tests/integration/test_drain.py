@@ -160,7 +160,7 @@ async def test_command_for_a_node_without_the_handler_is_an_error_with_a_remedy(
         await gets_nothing(load, web)
         ended = await cluster.rosterd(balancer, "ready", "web1", "balancer2", "--timeout", "30")
         assert ended.code == 0
-        ended = await cluster.rosterd(balancer, "drain", "web1", "balancer2", "--timeout", "10")
+        ended = await cluster.rosterd(balancer, "drain", "web1", "balancer2", "--timeout", "6")
         assert ended.code == 10
         assert ended.stdout.startswith("web1 (")
         assert "balancer2 (balancer2-" in ended.stderr

@@ -192,7 +192,7 @@ def test_edit_that_removes_a_service_is_a_warning(shops: Shops) -> None:
     tried.write_text(first)
     command = [*PROGRAM, "plan", "--settings", str(tried)]
     planned = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (planned.returncode, planned.stderr) == (1, "rosterd: warning: service shop is taken away, servers: 1\n")
+    assert (planned.returncode, planned.stderr) == (1, "rosterd: warning: service shop would be removed, servers: 1\n")
     replace(shops.settings, first)
     line = shops.daemon.wait_event("config.service_removed", mark)
     assert (line["level"], line["services"]) == ("warning", ["shop"])

@@ -147,7 +147,7 @@ def test_file_whose_reading_blocks_is_an_edit_that_is_rejected(balancer: Balance
     mark = balancer.daemon.mark()
     with hanging(balancer.template):
         line = balancer.daemon.wait_event("config.candidate_rejected", mark, WITHIN_S)
-        assert "not read within 5 s: does the file system answer?" in line["error"]
+        assert "not read within 5 s: is the file system responding?" in line["error"]
     balancer.daemon.wait_event("config.candidate_accepted", mark, WITHIN_S)
     assert balancer.daemon.events("config.candidate_loaded", mark) == []
     with hanging(balancer.template):

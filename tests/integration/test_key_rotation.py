@@ -136,7 +136,7 @@ async def test_member_that_does_not_answer_is_named_and_stays_connected(agents: 
     keyring = keyring_of(agents[0])
     agents[2].pause()
     async with key_rotation(agents[0].rpc_address, None, 0) as members:
-        with pytest.raises(KeysError, match=r"1 of 3 members did not answer: web2"):
+        with pytest.raises(KeysError, match=r"1 of 3 members did not respond: web2"):
             await members.rotate(keyring, print)
     agents[2].resume()
     async with key_rotation(agents[0].rpc_address, None, WITHIN_S) as members:

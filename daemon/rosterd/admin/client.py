@@ -71,9 +71,9 @@ def asked(admin: Admin, path: str) -> Callable[[], dict[str, Any]]:
         try:
             found = _received(results, DEADLINE_S)
         except Empty:
-            raise _unreachable(admin.listen, "no answer in time") from None
+            raise _unreachable(admin.listen, "timed out") from None
         if not isinstance(found, dict):
-            raise DaemonUnreachable(f"rosterd at {admin.listen} answers {path} with no JSON object")
+            raise DaemonUnreachable(f"rosterd at {admin.listen} did not return a JSON object for {path}")
         return found
 
     return wait
@@ -135,7 +135,7 @@ def _events(admin: Admin, after: str) -> Iterator[dict[str, Any]]:
     try:
         with _response(admin, "/v1/events", headers, 2 * ALIVE_EVERY_S) as response:
             if response.headers.get_content_type() != STREAM:
-                raise DaemonUnreachable(f"rosterd at {admin.listen} answers with no stream of events")
+                raise DaemonUnreachable(f"rosterd at {admin.listen} did not return an event stream")
             for line in response:
                 if line.startswith(b"data: "):
                     yield json.loads(line.removeprefix(b"data: "))
@@ -225,23 +225,23 @@ def _response(
         connection.request("GET", path, headers=dict(headers))
         with connection.getresponse() as response:
             if MARK not in response.headers:
-                raise DaemonUnreachable(f"what answers at {admin.listen} is not rosterd")
+                raise DaemonUnreachable(f"the server at {admin.listen} is not rosterd")
             if response.status == HTTPStatus.NOT_FOUND and _is_older(response.headers[MARK]):
                 raise _too_old(response.headers[MARK], path.partition("?")[0])
             if response.status != HTTPStatus.OK:
                 body = response.read(MAX_ERROR_BYTES).decode(errors="replace")
                 reason = escaped(" ".join(body.split())) or "no reason given"
-                raise DaemonUnreachable(f"rosterd at {admin.listen} answers {response.status}: {reason}")
+                raise DaemonUnreachable(f"rosterd at {admin.listen} returned {response.status}: {reason}")
             yield response
 
 
 def _reason(error: Exception) -> str:
     """Return the system's words for an error, and else the library's, which may quote the other side."""
     words = error.strerror if isinstance(error, OSError) else None
-    return escaped(words or str(error)) or "no answer in time"
+    return escaped(words or str(error)) or "timed out"
 
 
 def _unreachable(listen: str, reason: str) -> DaemonUnreachable:
     return DaemonUnreachable(
-        f"no rosterd answers at {listen} ({reason}); is it running, and is admin.listen the same for both?"
+        f"no rosterd responds at {listen} ({reason}); is it running, and is admin.listen the same for both?"
     )

@@ -55,7 +55,7 @@ class EventSource:
             return await self._sender.respond(request, body, JSON_HEADERS)
         if len(self._readers) >= self._max_readers:
             raise web.HTTPServiceUnavailable(
-                text=f"{self._max_readers} readers follow already", headers={"Retry-After": "10"}
+                text=f"{self._max_readers} clients are already following the events", headers={"Retry-After": "10"}
             )
         return await self._stream(request)
 

@@ -67,7 +67,7 @@ class MetricsCollector:
         yield _gauge("members", "Members, by service and status.", _members(overview), "service", "status")
         yield _gauge(
             "servers",
-            "Servers that are wanted, by state, and servers that are being removed (leaving).",
+            "Desired servers, by state, and servers that are being removed (leaving).",
             _servers(overview),
             "service",
             "state",
@@ -90,7 +90,7 @@ class MetricsCollector:
         ages: Values = {(name,): report.now - each.since for name, each in generations.items() if each is not None}
         yield _gauge(
             "generation_age_seconds",
-            "Time since the last change of the wanted configuration, the one in the file, and the one HAProxy runs.",
+            "Time since the last change of the desired configuration, the one in the file, and the one HAProxy runs.",
             ages,
             "generation",
         )
@@ -116,12 +116,12 @@ class Collected:
 
 def _sides(report: Report) -> Iterator[Metric]:
     yield _plain(
-        "ready", "1 if a complete state is in force, the member table is not stale, and HAProxy answers.", report.ready
+        "ready", "1 if a complete state is applied, the member table is not stale, and HAProxy responds.", report.ready
     )
-    yield _plain("agent_up", "1 if the Serf agent answers.", not report.agent_error)
+    yield _plain("agent_up", "1 if the Serf agent responds.", not report.agent_error)
     yield _plain("agent_health_score", "Health score of the agent, from 0 (healthy) to 7.", report.health_score)
-    yield _plain("members_age_seconds", "Age of the member table; 0 while the agent answers.", report.members_age_s)
-    yield _plain("haproxy_up", "1 if HAProxy answers on its runtime socket.", not report.proxy_error)
+    yield _plain("members_age_seconds", "Age of the member table; 0 while the agent is up.", report.members_age_s)
+    yield _plain("haproxy_up", "1 if HAProxy responds on its runtime socket.", not report.proxy_error)
     yield _plain(
         "haproxy_keeps_counters",
         "1 if the counters of HAProxy's own exporter outlive a reload, 0 if they begin at zero after each.",
@@ -136,13 +136,13 @@ def _sides(report: Report) -> Iterator[Metric]:
     yield _plain("guard_overridden", "1 if an operator has overridden the isolation guard.", overridden)
     yield _plain(
         "config_candidate_rejected",
-        "1 if the newest edit of settings or template was rejected, so that an older one is in force.",
+        "1 if the newest edit of settings or template was rejected, so that an older one is applied.",
         bool(report.blueprint_error),
     )
-    yield _plain("apply_failing", "1 if the wanted configuration could not be applied.", bool(report.action_error))
+    yield _plain("apply_failing", "1 if the desired configuration could not be applied.", bool(report.action_error))
     yield _plain(
         "config_file_pending",
-        "1 if the configuration file does not have the wanted content yet.",
+        "1 if the configuration file does not have the desired content yet.",
         report.config_file_pending,
     )
 

@@ -213,7 +213,7 @@ def _check_host(request: web.Request, hosts: Collection[str]) -> None:
     """Refuse a foreign host in the `Host` header or the target: a web page of another site could send it."""
     named = request.headers.getall("Host", [])
     if len(named) > 1 or (not named and request.version >= HttpVersion11):  # health checks may speak HTTP/1.0
-        raise web.HTTPBadRequest(text="a request has one Host header\n")
+        raise web.HTTPBadRequest(text="a request must have exactly one Host header\n")
     if (authority := authority_of(request.raw_path)) is not None:
         named = [*named, authority]
     for host in named:

@@ -62,13 +62,13 @@ def obstacle(wanted: Iterable[int], in_use: Iterable[PortInUse], haproxy_default
     """Return why this machine cannot become a balancer with these ports, and what to do; empty if it can."""
     for line in haproxy_defaults.splitlines():
         if line.strip().startswith(OVERRIDING):
-            return f"{DEFAULTS} has the line {line.strip()!r}, which wins over what rosterd needs: take it out"
+            return f"{DEFAULTS} has the line {line.strip()!r}, which overrides rosterd's options: remove it"
     # The daemon may run already, after a run of this command that was killed.
     taken = {one.port: one.program for one in in_use if one.program != "rosterd"}
     for port, program in taken.items():
         if program == "haproxy":
             return (
-                f"HAProxy serves port {port} by a configuration of its own. For rosterd to take over, "
+                f"HAProxy serves port {port} with its own configuration. For rosterd to take over, "
                 "carry its rules over into /etc/rosterd/haproxy.cfg.j2, stop it with `systemctl stop haproxy`, and run "
                 "this again"
             )

@@ -281,7 +281,7 @@ def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> No
     for service in status.get("services", []):
         if service["name"] not in kept:
             servers = len(service["servers"])
-            click.echo(f"rosterd: warning: service {service['name']} is taken away, servers: {servers}", err=True)
+            click.echo(f"rosterd: warning: service {service['name']} would be removed, servers: {servers}", err=True)
 
 
 def _situation(
@@ -486,12 +486,14 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
         warnings.append(
             f"{loaded.proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "
-            "a reload forgets which servers were down: take the line out, and rosterd adds what is needed"
+            "a reload forgets which servers were down: remove the line, and rosterd adds what is needed"
         )
     if not loaded.policy.networks and asyncio.run(_gossip_is_open(loaded)):
         warnings.append(OPEN_GOSSIP)
     for variable in ignored_variables():
-        click.echo(f"rosterd: warning: {variable} is ignored: a container platform set it, and it is no key", err=True)
+        click.echo(
+            f"rosterd: warning: {variable} is ignored: a container platform set it; it is not a setting", err=True
+        )
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
     names = frozenset(service.name for service in loaded.services)

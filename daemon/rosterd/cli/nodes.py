@@ -50,7 +50,7 @@ ANSWER_WITHIN_S = 2.0
 SETTLE_S = 10.0
 """How long to retry when only responses are missing; they can be lost."""
 
-SILENT = Unknown("it does not answer: its rosterd is stopped, or is of the first release")
+SILENT = Unknown("it does not respond: its rosterd is stopped or too old")
 LOST = Unknown("its Serf agent has failed, and its HAProxy may still send requests")
 
 
@@ -183,7 +183,7 @@ class Waiter:
         for balancer, use in zip(balancers, uses, strict=True):
             name = balancer.node
             if isinstance(use, Unknown) and name not in self.skipped and balancer.name not in self.skipped:
-                yield f"{name}: unknown, since {use.why} (to go on without it: --skip-balancer {name})"
+                yield f"{name}: unknown, since {use.why} (to continue without it: --skip-balancer {name})"
             elif missing := judge(use):
                 yield f"{name}: {missing}"
 

@@ -75,7 +75,7 @@ def checked_admin_of(settings_file: Path | None) -> AdminAddress:
             admin = load_admin(settings_file)
         except SettingsError:
             raise error from None
-        warning = f"the settings are not valid; asked at {admin.listen} all the same"
+        warning = f"the settings are not valid; querying {admin.listen} anyway"
         click.echo(f"rosterd: warning: {warning} (`rosterd check` lists what is wrong)", err=True)
     return AdminAddress(admin.listen, admin.tls_certificate_file)
 
@@ -220,11 +220,11 @@ def override_guard(settings_file: Path | None) -> int:
     try:
         # The daemon may run in another container: here its process id may belong to another program.
         if b"rosterd" not in Path(f"/proc/{pid}/cmdline").read_bytes():
-            raise DaemonUnreachable(f"process {pid} is no rosterd here: run this beside the daemon, in its container")
+            raise DaemonUnreachable(f"process {pid} is not rosterd here: run this in the daemon's container")
         os.kill(pid, signal.SIGUSR1)
     except OSError as error:
         raise DaemonUnreachable(
-            f"rosterd cannot be signalled (process {pid}: {error.strerror}): run this beside it, as its user or root"
+            f"rosterd cannot be signalled (process {pid}: {error.strerror}): run this on its host, as its user or root"
         ) from error
     click.echo(f"overridden until it ends: {response['guard']}")
     return 0

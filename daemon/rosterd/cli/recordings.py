@@ -71,7 +71,7 @@ def replay(file: str, assignments: Sequence[str], show: Callable[[Mapping[str, A
 
 def _damaged(label: str, error: Exception) -> RecordingError:
     cause = " ".join(repr(error).split()).partition(" [type=")[0]  # pydantic appends the value and a link
-    return RecordingError(f"{label}: a decision lacks something, or has it in another form: {cause:.300}")
+    return RecordingError(f"{label}: a decision has a missing or invalid field: {cause:.300}")
 
 
 def _json_of(result: Replay) -> Mapping[str, Any]:

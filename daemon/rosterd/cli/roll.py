@@ -154,7 +154,7 @@ async def _check(roll: Roll, nodes: Sequence[str], waiter: Waiter, read_state: R
 
 
 def _progress(why: str, done: Sequence[str], nodes: Sequence[str]) -> str:
-    go_on = f"; go on with --after {done[-1]}" if done else ""
+    go_on = f"; resume with --after {done[-1]}" if done else ""
     return f"{why}\n{len(done)} of {len(nodes)} nodes are done{go_on}"
 
 

@@ -111,7 +111,7 @@ def shared_address(text: str, interface: str | None) -> SharedAddress:
     try:
         address = ip_interface(text)
     except ValueError:
-        raise SetupRefused(f"--vip {text} is no address: give it as 192.0.2.10/24") from None
+        raise SetupRefused(f"--vip {text} is not an IP address: write it as 192.0.2.10/24") from None
     if address.is_loopback or address.is_multicast or address.is_unspecified:
         raise SetupRefused(f"--vip {text}: machines cannot have this address in a network")
     if interface is not None and interface not in psutil.net_if_addrs():
@@ -174,9 +174,7 @@ def _admin_endpoint(settings: Settings) -> str:
     """Return where rosterd responds without TLS."""
     listen = settings.admin.listen
     if listen.startswith("unix:") or settings.admin.tls_certificate_file is not None:
-        raise SetupRefused(
-            "keepalived asks rosterd at a TCP port without TLS: change the section admin of the settings"
-        )
+        raise SetupRefused("keepalived checks rosterd over TCP without TLS: change [admin] in the settings")
     host, port = split_host_port(listen)
     return f"{host} {port}"
 

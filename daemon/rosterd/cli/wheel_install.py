@@ -180,7 +180,7 @@ def _link(command: str, undo: ExitStack) -> None:
         undo.callback(link.symlink_to, link.readlink())
         link.unlink()
     elif link.exists():
-        raise SetupRefused(f"{link} is of another installation: remove it, or run that one")
+        raise SetupRefused(f"{link} belongs to another installation: remove it, or run that one")
     link.symlink_to(target)
     undo.callback(link.unlink)
 

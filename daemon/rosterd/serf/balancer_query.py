@@ -75,12 +75,12 @@ def state_in(payload: bytes) -> BalancerState:
     try:
         response = json.loads(payload)
     except (ValueError, RecursionError):
-        raise InvalidPayload("it is no JSON") from None
+        raise InvalidPayload("it is not JSON") from None
     if not isinstance(response, dict):
-        raise InvalidPayload("it is no JSON object")
+        raise InvalidPayload("it is not a JSON object")
     digests = response.get("s")
     if not isinstance(digests, dict) or not all(_is_word(word) for pair in digests.items() for word in pair):
-        raise InvalidPayload("its digests are no digests")
+        raise InvalidPayload("its digests are invalid")
     return BalancerState(
         version=_word(response, "v"),
         haproxy=_word(response, "h"),
@@ -112,14 +112,14 @@ def _is_word(value: object) -> bool:
 
 def _word(response: Mapping[str, object], key: str) -> str:
     if not _is_word(value := response.get(key)):
-        raise InvalidPayload(f"its field {key} is no word of at most 64 letters, digits and signs")
+        raise InvalidPayload(f"its field {key} is not a word of at most 64 letters, digits and signs")
     return str(value)
 
 
 def _number(response: Mapping[str, object], key: str, maximum: float) -> float:
     value = response.get(key)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= maximum:
-        raise InvalidPayload(f"its field {key} is no number from 0 to {maximum:g}")
+        raise InvalidPayload(f"its field {key} is not a number from 0 to {maximum:g}")
     return value
 
 

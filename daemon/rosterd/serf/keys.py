@@ -67,7 +67,7 @@ class Keyring:
         except ValueError:
             found = None
         if not isinstance(found, list) or not found or not all(isinstance(key, str) for key in found):
-            raise KeysError(f"{self._path} is no keyring of a Serf agent")
+            raise KeysError(f"{self._path} is not a Serf keyring")
         return tuple(found)
 
     def next_key(self) -> str | None:
@@ -106,7 +106,7 @@ class Keyring:
         try:
             yield
         except PermissionError:
-            raise KeysError(f"{path} is for root and the agent: run this as root") from None
+            raise KeysError(f"{path} is readable only by root and the agent: run this as root") from None
         except FileNotFoundError:
             raise KeysError(
                 f"{path} does not exist: run this on a balancer that `rosterd init` has made, or name the agent's "
@@ -187,8 +187,8 @@ class KeyRotation:
         if names := failed(await self._nodes(), self._without):
             options = " ".join(f"--without {name}" for name in names)
             raise KeysError(
-                f"no answer from {', '.join(names)}, which a new key would cut off: repair the agent or its network, "
-                f"or go on with {options}"
+                f"no response from {', '.join(names)}, which a new key would cut off: repair the agent or its network, "
+                f"or continue with {options}"
             )
 
     async def rotate(self, keyring: Keyring, progress: Progress) -> None:
@@ -209,7 +209,7 @@ class KeyRotation:
             await self._replace(new, sorted(old.keys() - {new}), keyring, progress)
         except KeysError as error:
             raise KeysError(
-                f"{error}\nthe rotation is not complete; members that answer stay connected. Run `rosterd keys rotate` "
+                f"{error}\nthe rotation is not complete; responsive members stay connected. Run `rosterd keys rotate` "
                 "again to continue"
             ) from error
         keyring.remove_next_key()
@@ -255,7 +255,7 @@ class KeyRotation:
         problems = [f"{names.get(name, escaped(name))}: {escaped(words)}" for name, words in report.messages.items()]
         if silent := report.nodes - report.responses:
             found = ", ".join(await self._silent(nodes)) or "a response was lost; try again"
-            problems.append(f"{silent} of {report.nodes} members did not answer: {found}")
+            problems.append(f"{silent} of {report.nodes} members did not respond: {found}")
         return problems
 
     async def _silent(self, nodes: Collection[Node]) -> list[str]:

@@ -97,7 +97,7 @@ def find(nodes: Sequence[Node], wanted: Iterable[str]) -> tuple[Node, ...]:
             before = found.get(alive[0].name)
             if before is not None and bool(before.services) is not bool(services):
                 problems.append(
-                    f"{name} is given with a service and without: the whole node has one command of its own"
+                    f"{name} is given with a service and without: use a separate command for the whole node"
                 )
             meant_before = before.services if before else ()
             found[alive[0].name] = replace(alive[0], services=tuple(dict.fromkeys((*meant_before, *services))))

@@ -35,7 +35,7 @@ def serf_errors() -> Iterator[None]:
 def serf_error(error: serf_rpc.SerfRpcError) -> SerfError:
     match error:
         case serf_rpc.AuthRequired():
-            return SerfAuthRefused("an auth key is wanted; set serf.auth_key_file or serf.auth_key")
+            return SerfAuthRefused("an auth key is required; set serf.auth_key_file or serf.auth_key")
         case serf_rpc.AuthRefused():
             return SerfAuthRefused(f"the auth key (serf.auth_key, serf.auth_key_file) was refused: {error.reason}")
         case serf_rpc.CommandRefused():
@@ -94,7 +94,7 @@ async def join(address: tuple[str, int], auth_key: str | None, endpoint: str, wi
             async with asyncio.timeout(within), connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
                 return await agent.join([endpoint])
     except TimeoutError:
-        raise SerfUnreachable(f"no answer to `join` within {within:g} s") from None
+        raise SerfUnreachable(f"no response to `join` within {within:g} s") from None
 
 
 async def gossip_encryption(address: tuple[str, int], auth_key: str | None) -> bool | None:
@@ -163,5 +163,5 @@ async def round_trips(address: tuple[str, int], auth_key: str | None, names: Ite
                         with suppress(ValueError):  # a member may claim any coordinate, also one of other dimensions
                             found[name] = here.distance_to(there)
     except TimeoutError:
-        raise SerfUnreachable(f"no answer to `get-coordinate` within {WITHIN_S:g} s") from None
+        raise SerfUnreachable(f"no response to `get-coordinate` within {WITHIN_S:g} s") from None
     return {name: time for name, time in found.items() if math.isfinite(time)}

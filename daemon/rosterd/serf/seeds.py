@@ -206,7 +206,7 @@ class SeedJoiner:
             async with asyncio.timeout(self._join_timeout):
                 found = await loop.getaddrinfo(seed.host, seed.port, type=socket.SOCK_STREAM)
         except TimeoutError:
-            self._say_unresolved(seed, f"no answer within {self._join_timeout:g} s")
+            self._say_unresolved(seed, f"no response within {self._join_timeout:g} s")
             return ()
         except (OSError, UnicodeError) as error:  # a label that is too long is a UnicodeError
             self._say_unresolved(seed, str(error))

@@ -55,7 +55,7 @@ class Unknown:
     in_use: bool = False
 
 
-INVALID: Final = Unknown("its answer is not valid")
+INVALID: Final = Unknown("its response is invalid")
 
 
 def payload_for(server: str, services: Sequence[str]) -> bytes:

@@ -140,7 +140,7 @@ class StateChange:
             SerfUnreachable: the agent has not answered within its timeout.
         """
         if now >= self._silent_at():
-            raise SerfUnreachable(f"no answer to `members` within {self._timeouts.agent_s:g} s")
+            raise SerfUnreachable(f"no response to `members` within {self._timeouts.agent_s:g} s")
         if now >= self._deadline:
             return []
         requests = [self._query(asked, now) for asked in self._unreached() if asked.due <= now]
@@ -227,7 +227,7 @@ class StateChange:
                 asked.state_only, asked.received, asked.due = True, False, now
         else:
             remedy = OUTDATED if is_older else ""
-            asked.outcome = NotShown(asked.node, f"{asked.node} refused: {words or 'an empty answer'}{remedy}")
+            asked.outcome = NotShown(asked.node, f"{asked.node} refused: {words or 'an empty response'}{remedy}")
 
     def _take_members(self, members: Members, now: float) -> None:
         began = now if self._reading_since is None else self._reading_since
@@ -251,9 +251,9 @@ class StateChange:
             tag = asked.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `rosterd members`"
         elif asked.received:
-            why = f"got the query and did not answer {within}: its agent has no handler for {QUERY}, or it failed"
+            why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
         else:
-            why = f"did not say {within} that the query has come: is its agent well, and its network?"
+            why = f"did not acknowledge the query {within}: check its agent and its network"
         return NotShown(asked.node, f"{asked.node} {why}")
 
 
@@ -334,7 +334,7 @@ def _response_by(deadline: float) -> Iterator[None]:
         with serf_errors():
             yield
     except TimeoutError:
-        raise SerfUnreachable(f"no answer within {within_s:.3g} s") from None
+        raise SerfUnreachable(f"no response within {within_s:.3g} s") from None
 
 
 class _Inbox:

@@ -238,7 +238,7 @@ class _Binding(asyncio.BufferedProtocol):
             case OSError():
                 self._end(AgentUnreachable(reason_of(exc)))
             case MemoryError():  # for a piece, or for the session's table
-                self._end(OutOfStep("there is no memory for what it sent"))
+                self._end(OutOfStep("out of memory while reading its reply"))
             case _:
                 self._end(exc)
 

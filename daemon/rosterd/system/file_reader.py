@@ -93,7 +93,7 @@ def _run_jobs(jobs: SimpleQueue[Callable[[], None] | None]) -> None:
 
 
 def _hang(deadline_s: float) -> str:
-    return f"not read within {deadline_s:g} s: does the file system answer?"
+    return f"not read within {deadline_s:g} s: is the file system responding?"
 
 
 class _Job(Generic[T]):

@@ -69,7 +69,7 @@ class Metrics:
         )
         self._plans = self._counter(
             "rosterd_plans",
-            "Plans, by kind of their next step; unknown if HAProxy does not answer.",
+            "Plans, by kind of their next step; unknown if HAProxy does not respond.",
             kind=tuple(_KINDS.values()),
         )
         self._actions = self._counter(
@@ -123,7 +123,7 @@ class Metrics:
             self._applied.labels(way)
         self._lag = Histogram(
             "rosterd_loop_lag_seconds",
-            "Delays of the event loop of at least 5 ms. They delay changes and answers of the admin interface as long.",
+            "Delays of the event loop of at least 5 ms. They delay changes and admin responses as long.",
             buckets=LAG_BUCKETS_S,
             registry=self.registry,
         )
@@ -289,5 +289,5 @@ class LagReport:
                 lag_s=round(lag_s, 3),
                 cpu_s=round(cpu_s, 3),
                 suppressed=suppressed,
-                effect="changes and answers of the admin interface were late by this long; traffic was not",
+                effect="changes and admin responses were late by this long; traffic was not",
             )

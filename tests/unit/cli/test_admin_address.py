@@ -40,7 +40,7 @@ def test_mistake_in_another_setting_is_a_warning(
     assert admin_of(file).listen == "127.0.0.9:81"
     assert capsys.readouterr().err == ""
     assert checked_admin_of(file).listen == "127.0.0.9:81"
-    assert "the settings are not valid; asked at 127.0.0.9:81" in capsys.readouterr().err
+    assert "the settings are not valid; querying 127.0.0.9:81" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("text", ["[admin", "[admin]\nlisten = 1\n", "admin = 1\n"])

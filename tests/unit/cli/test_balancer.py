@@ -18,8 +18,8 @@ def test_machine_with_free_ports_may_become_a_balancer() -> None:
     ("in_use", "defaults", "found"),
     [
         (PortInUse(80, "nginx"), "", "port 80 is taken by nginx"),
-        (PortInUse(443, "haproxy"), "", "HAProxy serves port 443 by a configuration of its own"),
-        (PortInUse(22, "sshd"), 'CONFIG="/srv/haproxy.cfg"', "which wins over what rosterd needs"),
+        (PortInUse(443, "haproxy"), "", "HAProxy serves port 443 with its own configuration"),
+        (PortInUse(22, "sshd"), 'CONFIG="/srv/haproxy.cfg"', "which overrides rosterd's options"),
     ],
 )
 def test_obstacle_is_reported_with_the_remedy(in_use: PortInUse, defaults: str, found: str) -> None:

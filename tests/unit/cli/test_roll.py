@@ -114,7 +114,7 @@ async def test_command_that_hangs_is_killed_with_its_children_and_stops_the_roll
 
 
 async def test_closed_terminal_stops_the_roll_after_the_current_node(cluster: Cluster) -> None:
-    with pytest.raises(RollStopped, match="stopped by a signal\n1 of 3 nodes are done; go on with --after web1"):
+    with pytest.raises(RollStopped, match="stopped by a signal\n1 of 3 nodes are done; resume with --after web1"):
         await cluster.roll(["sh", "-c", "kill -HUP $PPID"])
     assert cluster.drained == []
 
@@ -144,6 +144,6 @@ async def test_roll_with_nohup_continues_after_its_terminal_is_closed(cluster: C
 async def test_error_of_a_roll_names_the_last_finished_node_if_the_daemon_stops(cluster: Cluster) -> None:
     """The operator can continue after that node."""
     cluster.daemon_answers = 2
-    with pytest.raises(RollStopped, match="web2: no answer\n1 of 3 nodes are done; go on with --after web1"):
+    with pytest.raises(RollStopped, match="web2: no answer\n1 of 3 nodes are done; resume with --after web1"):
         await cluster.roll(["true"])
     assert cluster.drained == []

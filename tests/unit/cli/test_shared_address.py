@@ -58,7 +58,7 @@ def test_configuration_written_by_the_operator_is_not_replaced() -> None:
     [
         ({"proxy": {"http_bind": "10.0.0.5:80"}}, "have it listen at every address"),
         ({"proxy": {"http_bind": "10.0.0.200:80"}}, "have it listen at every address"),
-        ({"admin": {"listen": "unix:/run/rosterd/admin.sock"}}, "at a TCP port without TLS"),
+        ({"admin": {"listen": "unix:/run/rosterd/admin.sock"}}, "over TCP without TLS"),
     ],
 )
 def test_health_checks_that_cannot_reach_their_program_are_refused(settings: dict[str, object], problem: str) -> None:
@@ -69,7 +69,7 @@ def test_health_checks_that_cannot_reach_their_program_are_refused(settings: dic
 @pytest.mark.parametrize(
     ("text", "interface", "problem"),
     [
-        ("shop.example.org", None, "give it as 192.0.2.10/24"),
+        ("shop.example.org", None, "write it as 192.0.2.10/24"),
         ("127.0.0.5/8", None, "machines cannot have this address"),
         ("192.0.2.10/24", "no-such", "no such interface"),
         ("203.0.113.10/24", None, "name one by --vip-interface"),

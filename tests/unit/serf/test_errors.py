@@ -28,7 +28,7 @@ from rosterd.serf.rpc import serf_error, serf_errors
         (
             serf_rpc.AuthRequired("Authentication required"),
             SerfAuthRefused,
-            "an auth key is wanted; set serf.auth_key_file or serf.auth_key",
+            "an auth key is required; set serf.auth_key_file or serf.auth_key",
         ),
         (serf_rpc.RecordsLost("too many"), SerfOutOfStep, "too many"),
     ],

@@ -44,7 +44,7 @@ def test_invalid_text_is_no_next_key(content: bytes, ring: Keyring, tmp_path: Pa
 @pytest.mark.parametrize("content", [b"", b"\xff\xfe\xfd", b"{}", b"[]", b"[1]"])
 def test_file_that_is_no_keyring_is_refused(content: bytes, ring: Keyring, tmp_path: Path) -> None:
     (tmp_path / "keyring").write_bytes(content)
-    with pytest.raises(KeysError, match="is no keyring of a Serf agent"):
+    with pytest.raises(KeysError, match="is not a Serf keyring"):
         ring.read()
 
 

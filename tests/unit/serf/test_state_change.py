@@ -117,7 +117,7 @@ def test_node_that_has_the_state_already_gets_no_query() -> None:
     [
         (b"error: serf tags: too long\n", "serf tags: too long"),
         (b"no", "no"),
-        (b"", "an empty answer"),
+        (b"", "an empty response"),
         (b"error: \x1b[31m\n\xff", "\\u001b[31m\\u000a\\xff"),
         (b"x" * 1000, "x" * 320),
     ],
@@ -166,7 +166,7 @@ def test_answer_of_another_member_is_ignored() -> None:
     change.requests(STARTED_AT)
     for message in QueryAck(b"x"), QueryAnswer(b"x", b"error: no"), QueryAnswer(b"web1", b"no"), QueryEnded():
         change.take(message, STARTED_AT + 0.1)
-    assert why(change).startswith("web1 (web1-a1) did not say")
+    assert why(change).startswith("web1 (web1-a1) did not acknowledge")
 
 
 @pytest.mark.parametrize("there", [(), (now_with(WEB1, status="failed"),)])
@@ -194,8 +194,8 @@ def test_node_without_an_acknowledgement_gets_the_query_again() -> None:
 @pytest.mark.parametrize(
     ("messages", "reason"),
     [
-        ([], "did not say within 5 s that the query has come"),
-        ([QueryAck(b"web1-a1")], "got the query and did not answer within 5 s"),
+        ([], "did not acknowledge the query within 5 s"),
+        ([QueryAck(b"web1-a1")], "received the query but did not respond within 5 s"),
         ([QueryAnswer(b"web1-a1", b"ok\n")], "says that it is done, but its tag `state` is not seen here within 5 s"),
     ],
 )
@@ -243,7 +243,7 @@ def test_silent_agent_is_an_error_and_not_taken_for_silent_nodes() -> None:
     """Each read has a deadline, and the last one may continue after that of the nodes."""
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    with pytest.raises(SerfUnreachable, match="no answer to `members` within 3 s"):
+    with pytest.raises(SerfUnreachable, match="no response to `members` within 3 s"):
         change.requests(STARTED_AT + 3.0)
 
     change = changing(WEB1)

@@ -49,6 +49,8 @@ async def test_thread_ends_with_its_reader() -> None:
     for _ in range(100):  # the thread may release the function only after a collection
         gc.collect()
         thread.join(WITHIN_S / 100)
+        if not thread.is_alive():
+            break
     assert not thread.is_alive()
 
 
@@ -64,7 +66,7 @@ async def test_function_that_hangs_does_not_block_the_caller() -> None:
 
     reader = FileReader(0.05)
     for _ in range(2):
-        with pytest.raises(FilesHang, match="does the file system answer"):
+        with pytest.raises(FilesHang, match="is the file system responding"):
             await reader.run(hang)
     release.set()
     assert ended.wait(WITHIN_S)

@@ -36,5 +36,5 @@ def text_of(setting: str, file: Path) -> str:
     except (OSError, UnicodeDecodeError) as error:
         reason = getattr(error, "strerror", None) or "it is not PEM"
         raise SettingsError(
-            (f"admin.{setting} {file}: cannot be read: {reason}; it has to be there, and readable for this user",)
+            (f"admin.{setting} {file}: cannot be read: {reason}; it must exist and be readable by this user",)
         ) from error

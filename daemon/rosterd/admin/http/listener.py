@@ -76,7 +76,9 @@ class ListenerCertificate:
                 self._stamps = stamps
             except (FilesHang, SettingsError) as error:
                 if str(error) != last_error:
-                    log.warning("certificate.rejected", error=str(error), effect="the one that was read last is used")
+                    log.warning(
+                        "certificate.rejected", error=str(error), effect="the previous certificate stays in use"
+                    )
                 last_error = str(error)
             else:
                 last_error = ""
@@ -338,7 +340,7 @@ async def _refuse_if_served(path: Path) -> None:
     except OSError:
         return
     writer.close()
-    raise AdminAddressTaken(f"admin.listen unix:{path}: another daemon answers there")
+    raise AdminAddressTaken(f"admin.listen unix:{path}: another daemon is listening there")
 
 
 MAX_CONNECTIONS = 200

@@ -56,7 +56,7 @@ def authority_of(target: str) -> str | None:
 def refusal(host: str) -> str:
     """Return the text of the response 421."""
     shown = escaped(host[:MAX_SHOWN])
-    return f"Host '{shown}' is no address, not localhost, and not listed in the setting admin.hosts: list it there\n"
+    return f"Host '{shown}' is not an IP address or localhost, and not in the setting admin.hosts: add it there\n"
 
 
 def _is_address(text: str) -> bool:
