@@ -91,4 +91,4 @@ def test_events_without_a_daemon_are_an_error(balancer: Balancer) -> None:
     for options in ([], ["--follow"]):
         printed = balancer.daemon.command("events", *options)
         assert printed.returncode == 7
-        assert "no rosterd answers at" in printed.stderr
+        assert "no rosterd responds at" in printed.stderr

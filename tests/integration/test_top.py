@@ -17,7 +17,7 @@ from tests.support.insight import answering
 from tests.support.reports import each_status
 from tests.support.terminal import ENTER_SCREEN, HIDE_CURSOR, LEAVE_SCREEN, SHOW_CURSOR, Terminal
 
-NO_DAEMON = "no rosterd answers at"
+NO_DAEMON = "no rosterd responds at"
 
 
 @pytest.fixture
