@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shlex
+import ssl
 import sys
 import tempfile
 import threading
@@ -16,7 +17,9 @@ from pathlib import Path
 
 from haproxy.node import state_handler
 from tests.support import forked_rosterd
+from tests.support.authority import authority
 from tests.support.balancer import Balancer
+from tests.support.haproxy_process import HAProxyProcess
 from tests.support.loopback import RPC_PORT, free_address, free_port
 from tests.support.serf_agent import SerfAgent
 
@@ -29,6 +32,23 @@ CLIENTS = 24
 
 WITHIN_S = 60.0
 MAX_BACKGROUND_REQUESTS = 20_000
+
+PREFIX = "/app"
+SERVER_NAME = "app.internal"
+
+# Python has no HTTP/2 server, so a HAProxy stands before the application, and stops and starts with it.
+H2_CONFIG = """\
+global
+    stats socket {haproxy.runtime_socket}
+listen application
+    mode http
+    bind {node.address}:{node.port} {options}
+    timeout connect 60s
+    timeout client 60s
+    timeout server 60s
+    retries 0
+    server application {node.address}:{port}
+"""
 
 LOST = "lost"
 """In place of a node: HAProxy responded itself, or the connection failed."""
@@ -47,6 +67,8 @@ class Node:
     agent: SerfAgent | None = None
     server: asyncio.Server | None = None
     connections: set = field(default_factory=set)
+    pem: Path | None = None
+    h2: HAProxyProcess | None = None
 
     @property
     def name(self):
@@ -54,9 +76,22 @@ class Node:
 
     async def start(self):
         self.port = self.port or free_port(self.address)
-        self.server = await asyncio.start_server(self._serve, self.address, self.port)
+        if self.h2:
+            self.server = await asyncio.start_server(self._serve, self.address, 0)
+            options = f"ssl crt {self.pem} alpn h2" if self.pem else "proto h2"
+            port = self.server.sockets[0].getsockname()[1]
+            self.h2.config.write_text(H2_CONFIG.format(haproxy=self.h2, node=self, options=options, port=port))
+            return self.h2.start()
+        context = None
+        if self.pem:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(self.pem)
+        self.server = await asyncio.start_server(self._serve, self.address, self.port, ssl=context)
+        return None
 
     async def stop(self):
+        if self.h2:
+            self.h2.stop()
         self.server.close()
         for writer in self.connections:
             writer.transport.abort()
@@ -73,6 +108,8 @@ class Node:
                     break
                 elif self.fault == "500" or path == b"/broken":
                     status = 500
+                elif path.startswith(PREFIX.encode()):
+                    break  # `strip_path` has failed
                 else:
                     status = 200
                     await asyncio.sleep(WORK_S)
@@ -86,17 +123,38 @@ class Cluster:
 
     def __init__(self, directory, service):
         self.service = {"name": "nodes", "check": {"path": "/check", "interval_s": 1.0, "timeout_s": 10.0}, **service}
+        self.nodes = [Node(f"web{number}", zone) for number, zone in enumerate(ZONES)]
+        services = self._prepare(directory)
         proxy = {"socket_timeout_s": 2.0, "connect_timeout_s": 10.0}
-        services = [self.service]
-        if percent := self.service.pop("canary", 0):
-            services.append({"name": "new", "match": {"role": "new"}, "canary_of": "nodes", "canary_percent": percent})
         self.balancer = Balancer(directory, {"services": services, "proxy": proxy})
         self.balancer.agent.tags = {**self.balancer.agent.tags, "zone": ZONES[0]}
         self.daemon, self.haproxy, self.until = self.balancer.daemon, self.balancer.haproxy, self.balancer.until
-        self.nodes = [Node(f"web{number}", zone) for number, zone in enumerate(ZONES)]
         self._incarnations = count()
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
+
+    def _prepare(self, directory):
+        """Give the nodes and the service what its settings need, and return all services."""
+        service, services = self.service, [self.service]
+        if "server_tls" in service:
+            ca, ca_file, pem = authority(), directory / "ca.pem", directory / "node.pem"
+            ca_file.write_bytes(ca.pem)
+            pem.write_bytes(ca.issue(SERVER_NAME).bundle)
+            service["server_tls"] = {**service["server_tls"], "ca_file": str(ca_file)}
+            for node in self.nodes:
+                node.pem = pem
+        for node in self.nodes if service.get("protocol") == "h2" else ():
+            (directory / node.label).mkdir()
+            node.h2 = HAProxyProcess(directory / node.label)
+        self.static_servers = [f"{free_address()}:1"] if "static_servers" in service else []
+        if self.static_servers:
+            service |= {"static_servers": self.static_servers, "match": {"role": "backend"}}
+        if "paths" in service:
+            services.insert(0, {"name": "default", "match": {"role": "default"}, "min_servers": 0})
+        if percent := service.pop("canary_percent", None):
+            canary = {"name": "canary", "match": {"role": "canary"}, "canary_of": "nodes", "canary_percent": percent}
+            services.append(canary)
+        return services
 
     @classmethod
     @contextmanager
@@ -196,19 +254,28 @@ class Cluster:
             sending.result(2 * WITHIN_S)
 
     async def _client(self, numbers, found, method, path, pause_s=0.0):
-        """Send requests on one keep-alive connection, and on a new one when that ends."""
-        writer, path = None, self.service.get("paths", [""])[0] + path
-        for _ in numbers:
+        """Send requests on one keep-alive connection, and on a new one when that ends.
+
+        With `sticky = "source"` each request comes from another address. A client that pauses keeps its cookie.
+        """
+        writer, cookie, is_by_source = None, "", self.service.get("sticky") == "source"
+        path = PREFIX + path if "paths" in self.service else path
+        for number in numbers:
+            source = (f"127.0.{1 + number // 250}.{1 + number % 250}", 0) if is_by_source else None
             head = ""
             with suppress(OSError, asyncio.IncompleteReadError):
                 async with asyncio.timeout(WITHIN_S):
                     if writer is None:
-                        reader, writer = await asyncio.open_connection(self.balancer.address, self.haproxy.port)
-                    writer.write(f"{method} {path} HTTP/1.1\r\nhost: pairs\r\ncontent-length: 0\r\n\r\n".encode())
+                        front = self.balancer.address, self.haproxy.port
+                        reader, writer = await asyncio.open_connection(*front, local_addr=source)
+                    headers = f"host: pairs\r\n{cookie}content-length: 0\r\n"
+                    writer.write(f"{method} {path} HTTP/1.1\r\n{headers}\r\n".encode())
                     head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
             label = head.partition("x-node: ")[2].partition("\r")[0]
             found[label or LOST] += 1
-            if writer and (not label or "connection: close" in head):
+            if pause_s and (value := head.partition("set-cookie: ")[2].partition(";")[0]):
+                cookie = f"cookie: {value}\r\n"
+            if writer and (is_by_source or not label or "connection: close" in head):
                 writer.close()
                 writer = None
             await asyncio.sleep(pause_s)

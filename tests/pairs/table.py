@@ -15,7 +15,7 @@ from itertools import combinations, product
 from typing import NamedTuple
 
 from rosterd.model.running import WAIT_SERVER
-from tests.pairs.cluster import ZONES
+from tests.pairs.cluster import PREFIX, SERVER_NAME, ZONES
 
 SICK, STARTING, OPERATED, REMOTE = 0, 1, 2, 4
 """The nodes by their part. The rest stays as it is."""
@@ -37,6 +37,7 @@ class Feature:
     parts: Mapping[int, float] = field(default_factory=dict)
     """The part of a normal share that nodes get."""
     algorithms: tuple[str, ...] = ALGORITHMS[:3]
+    excludes: tuple[str, ...] = ()
 
 
 def _fail_requests(cluster):
@@ -57,7 +58,8 @@ def _start_slowly(cluster):
     cluster.until(lambda: "slow_start" not in cluster.reasons().values(), "warm servers")
     for state in ("drain", "ready"):
         node.agent.set_tags(state=state)
-        cluster.until(lambda state=state: cluster.rows()[node.label]["state"] == state, f"the state {state}")
+        is_ready = state == "ready"  # with cookies, a drain is shown as maintenance
+        cluster.until(lambda is_ready=is_ready: (cluster.rows()[node.label]["state"] == "ready") is is_ready, state)
         cluster.balancer.wait_converged()
 
 
@@ -73,9 +75,16 @@ FEATURES = {
     ),
     "zones": Feature({"prefer": "zone", "spill_below": 0.2}, reasons={REMOTE: "other_zone"}, parts={REMOTE: 0.0}),
     "ejection": Feature({"error_limit": 0.2}, _fail_requests, {SICK: "ejected"}, {SICK: 0.0}),
-    # Without its prefix a request would get 404. The canary has no server, so all its requests have to come back.
-    "routes": Feature({"paths": ["/api"], "strip_path": True, "canary": 50}, algorithms=ALGORITHMS),
     "waiting": Feature({"wait_for_server_s": 5}, algorithms=ALGORITHMS),
+    "cookie": Feature({"sticky": "cookie"}, algorithms=ALGORITHMS),
+    "source": Feature({"sticky": "source"}, algorithms=ALGORITHMS[:1], excludes=("cookie",)),
+    "tls": Feature({"server_tls": {"name": SERVER_NAME}}, algorithms=ALGORITHMS),
+    "h2": Feature({"protocol": "h2"}, algorithms=ALGORITHMS),
+    "timeouts": Feature({"server_timeout_s": 90, "tunnel_timeout_s": 90}, algorithms=ALGORITHMS),
+    # The cluster adds what these need: a server that is down, a default service, a canary without a server.
+    "static": Feature({"static_servers": True}, algorithms=ALGORITHMS),
+    "paths": Feature({"paths": [PREFIX], "strip_path": True}, algorithms=ALGORITHMS),
+    "canary": Feature({"canary_percent": 50}, algorithms=ALGORITHMS),
 }
 
 
@@ -134,7 +143,7 @@ def _restart_node_agents(cluster, how):
             cluster.start_agent(node)
         names = {node.name for node in cluster.nodes}
         cluster.until(
-            lambda names=names: cluster.balancer.running_names() - {WAIT_SERVER} == names,
+            lambda names=names: cluster.balancer.running_names() - {WAIT_SERVER, *cluster.static_servers} == names,
             "the servers of the new agents",
         )
         cluster.until(lambda: all(row["up"] for row in cluster.rows().values()), "all servers to be up")
@@ -210,6 +219,7 @@ class Case(NamedTuple):
 def all_cases():
     """Return every case with one or two features."""
     sets = (*combinations(FEATURES, 1), *combinations(FEATURES, 2))
+    sets = (each for each in sets if not any(set(FEATURES[name].excludes) & set(each) for name in each))
     cases = (Case(*each) for each in product(sets, ALGORITHMS, EVENTS))
     return [case for case in cases if all(case.algorithm in FEATURES[name].algorithms for name in case.features)]
 

@@ -49,9 +49,9 @@ def check(cluster, features, drained):
     assert not went[LOST], shown
     assert not any(went[label] for label in labels if not weights[label]), shown
     assert not any(weights[labels[node]] for node in drained), shown
-    # Three standard deviations, since `random` is.
+    # Three standard deviations, since `random` and a hash vary.
     limit = MAX_STANDBY_SHARE * REQUESTS
-    limit += 3 * sqrt(limit) if cluster.service["balance"] == "random" else 0
+    limit += 3 * sqrt(limit) if cluster.service["balance"] == "random" or "sticky" in cluster.service else 0
     assert sum(went[label] for label in labels if not parts[label]) <= limit, shown
     for label in labels:
         expected = parts[label] / sum(parts.values())
