@@ -1,16 +1,12 @@
-"""The settings: one TOML file, each key also as an environment variable; all mistakes are reported at once.
+"""The settings: one TOML file and environment variables, validated into frozen, typed values.
 
-Rules:
+- `ROSTERD_SECTION__KEY` overrides the file; a list or table is given as JSON.
+- A secret may be in a file of its own (`auth_key_file` for `auth_key`), and is never shown.
+- Unknown keys are rejected. Durations are seconds, and their names say so.
+- A relative path is relative to the daemon's working directory.
 
-- `ROSTERD_SECTION__KEY` overrides the file; a list or table is given as JSON (`ROSTERD_SERVICES='[{"name": …}]'`).
-- A secret may stand in a file of its own instead: `auth_key_file` for `auth_key`. It is never shown.
-- Frozen, typed, unknown keys refused. Durations are seconds and say so in their name.
-- `load` raises one `SettingsError` that lists every mistake, each with its key and its file or variable.
-- A relative path is relative to the working directory of the daemon.
-
-The parts: `values` (the kinds of value), a module for each section with its keys, such as `proxy_settings`, `sections`
-(all of them together), `mistakes` (the text of errors), `load` (file and environment, old names of keys), `changes`
-(old settings beside new ones).
+`values` has the value types; `sections`, `services` and `servers` the keys; `routes` the routing table; `schema`
+the whole and what depends on several keys; `load` reads them.
 """
 
 from rosterd.settings.load import ignored_variables, load, load_admin, old_names, with_assignment

@@ -24,7 +24,7 @@ from rosterd.settings.services import ServiceSettings
 from rosterd.system.files import MAX_SETTINGS_BYTES, parse_json, parse_toml, read_text
 
 Location = tuple[int | str, ...]
-"""The way to a key, as pydantic names it: `("services", 0, "check", "path")`."""
+"""The path of a key in pydantic's errors: `("services", 0, "check", "path")`."""
 
 _SECTION, _LIST = "Input should be a valid dictionary or instance of", "Input should be a valid tuple"
 _EXTRA = "Extra inputs are not permitted"
@@ -33,19 +33,19 @@ _WORDS: Final = {
     _LIST: 'it is a list, such as ["a", "b"]',
     "Input should be a valid dictionary": 'it is a table, such as { role = "backend" }',
 }
-"""Replacements for messages of a library that do not use the terms of a settings file."""
+"""Pydantic's messages, reworded in the terms of a settings file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mistakes:
-    """Describes mistakes by where they are: in the file (None without one), its content, or one of the variables."""
+    """Words validation errors, naming the file or variable that each value came from."""
 
     file: Path | None = None
     content: Mapping[str, Any] = field(default_factory=dict)
     variables: frozenset[str] = frozenset()
 
     def sentence(self, location: Location, message: str) -> str:
-        """Return the sentence for one mistake that pydantic has found; it begins with the key."""
+        """Return the message for one validation error; it begins with the key."""
         location = self._as_given(location)
         key = _written(location)
         text = message.removeprefix("Value error, ")
@@ -91,7 +91,7 @@ class Mistakes:
         return f" ({_variable(tuple(new.split('.')))})" if is_named else ""
 
     def _nearest(self, location: Location) -> str:
-        """Return a question that names the nearest key; empty if none is near."""
+        """Return a "did you mean" hint; empty if no key is similar."""
         *parents, wrong = location
         names = {name: (*parents, name) for name in _keys_of(parents)}
         elsewhere = [(section, wrong) for section in Settings.model_fields if wrong in _keys_of([section])]
@@ -102,7 +102,7 @@ class Mistakes:
 
 
 def nearest_variable(variable: str) -> str:
-    """Return a question that names the variable of a key whose name is nearest; empty if none is near."""
+    """Return a "did you mean" hint; empty if no variable is similar."""
     sections = Settings.model_fields.keys() - {"services"}  # that one is a single variable, with a list as JSON
     known = [_variable((section, key)) for section in sections for key in _keys_of([section])]
     near = get_close_matches(variable.upper(), known, n=1, cutoff=0.8)
@@ -176,7 +176,7 @@ _OF_LINK = "_ENV_"
 
 
 def ignored_variables() -> tuple[str, ...]:
-    """Return these variables of the environment."""
+    """Return the `ROSTERD_` variables that a container platform has set."""
     return tuple(sorted(variable for variable in os.environ if is_of_platform(variable, os.environ)))
 
 
@@ -340,10 +340,9 @@ SectionT = TypeVar("SectionT", bound=BaseModel)
 def with_assignment(
     policy: PolicySettings, services: tuple[ServiceSettings, ...], assignment: str
 ) -> tuple[PolicySettings, tuple[ServiceSettings, ...]]:
-    """Return both with one other value, given as `policy.hold_s=10`; a value of `services` applies to each service.
+    """Apply one override such as `policy.hold_s=10`; a key of `services` applies to each service.
 
-    Raises:
-        SettingsError: the setting does not exist, has no such value, or decides nothing about members.
+    Raises `SettingsError` if the key is unknown or does not affect the policy, or the value is invalid.
     """
     key, is_given, text = (part.strip() for part in assignment.partition("="))
     section, _, name = key.partition(".")

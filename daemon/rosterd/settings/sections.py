@@ -74,12 +74,10 @@ class SerfSettings(Section):
 
     @property
     def host_port(self) -> tuple[str, int]:
-        """The RPC address in two parts."""
         return split_host_port(self.rpc_address)
 
     @property
     def plain_auth_key(self) -> str | None:
-        """The key as text for the agent; None without one."""
         return self.auth_key.get_secret_value() if self.auth_key is not None else None
 
     @field_validator("auth_key")
@@ -442,7 +440,6 @@ class TlsSettings(Section):
 
     @property
     def is_on(self) -> bool:
-        """True if HAProxy serves HTTPS."""
         return self.certificates is not None
 
     @model_validator(mode="after")

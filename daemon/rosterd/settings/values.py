@@ -1,4 +1,8 @@
-"""The types of settings' values, each with its validation."""
+"""The value types of the settings.
+
+A valid value needs no further check: text for HAProxy's configuration is one word, an address is well-formed, and
+a duration is positive where 0 would mean no limit.
+"""
 
 from __future__ import annotations
 
@@ -21,20 +25,13 @@ class Section(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
 
 
-# The types of settings' values, each with its validation.
-#
-# Pure. A valid value can be used without another check: text for HAProxy's configuration is one word, an address can be
-# resolved, and a duration is in seconds, and positive where 0 would mean no limit.
-
 Seconds = Annotated[float, Field(ge=0, le=86400)]
-"""A duration from 0 to a day."""
 
 PositiveSeconds = Annotated[float, Field(ge=0.001, le=86400)]
 """A duration from a millisecond to a day: intervals and deadlines. HAProxy counts whole milliseconds, and takes 0 for
 "no limit" or refuses it."""
 
 Port = Annotated[int, Field(ge=1, le=65535)]
-"""A TCP port."""
 
 MAX_SERVICES = 10_000
 
@@ -80,7 +77,6 @@ def _host_port(value: str) -> str:
 
 
 HostPort = Annotated[str, AfterValidator(_host_port)]
-"""`host:port`."""
 
 
 def _seed(value: str) -> str:
@@ -104,7 +100,7 @@ Listen = Annotated[str, AfterValidator(_listen)]
 """`host:port` or `unix:PATH`."""
 
 Word = Annotated[str, Field(min_length=1, max_length=255), AfterValidator(_one_word)]
-"""Text that stands in the configuration as one word."""
+"""Text that is safe as one word of HAProxy's configuration."""
 
 
 def _file(value: Path) -> Path:
@@ -114,7 +110,6 @@ def _file(value: Path) -> Path:
 
 
 FilePath = Annotated[Path, AfterValidator(_file)]
-"""The path of a file."""
 
 
 FILE_NAME = re.compile(r"[A-Za-z0-9_*][A-Za-z0-9_.*@+-]{0,199}")
@@ -137,7 +132,7 @@ def _path_word(value: Path) -> Path:
 
 
 PathWord = Annotated[FilePath, AfterValidator(_path_word)]
-"""A path that stands in the configuration as one word."""
+"""A path that is safe as one word of HAProxy's configuration."""
 
 
 def _absolute(value: Path) -> Path:
@@ -217,7 +212,7 @@ _PATTERN = re.compile(rf"(?:{_ATOM}(?:{_REPEAT.pattern})?)+(?:\|(?:{_ATOM}(?:{_R
 
 
 def _tag_pattern(value: str) -> str:
-    """Accept patterns that no value can keep busy: without groups, and with few repetitions."""
+    """Accept only patterns that cannot backtrack badly: no groups, and few repetitions."""
     if not _PATTERN.fullmatch(value):
         raise ValueError(f"'{value}' is not made of letters, classes such as [a-z0-9-], repetitions and '|' alone")
     if len(_REPEAT.findall(value)) > MAX_REPEATS:
@@ -230,7 +225,6 @@ def _tag_pattern(value: str) -> str:
 
 
 TagPattern = Annotated[str, Field(max_length=200), AfterValidator(_tag_pattern)]
-"""A regular expression for the values of a tag."""
 
 
 def _tag_name(value: str) -> str:

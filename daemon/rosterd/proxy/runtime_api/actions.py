@@ -90,7 +90,6 @@ OneLine: TypeAlias = EnableChecks | DisableAgent | SetWeight | SetEndpoint | Set
 
 
 def lines_of(action: Action) -> tuple[str, ...]:
-    """Return the commands that carry out an action, in order."""
     label = f"{action.service}/{action.name}"
     if isinstance(action, AddServer):
         return tuple(_addition(action, label))

@@ -36,10 +36,9 @@ _SUMMARIES = (
 
 
 def parse_messages(text: str) -> Messages:
-    """Parse the alerts and warnings that HAProxy writes to standard error, or in the answer to a failed `reload`.
+    """Parse the alerts and warnings on HAProxy's standard error, or in the response to a failed `reload`.
 
-    A line that starts with a blank continues the message before it. Other lines without a level are left out. The
-    messages are for the operator, so this function never raises.
+    An indented line continues the previous message; other lines without a level are dropped. Never raises.
     """
     found: list[tuple[str, str]] = []
     for line in text.splitlines():
@@ -55,16 +54,8 @@ def parse_messages(text: str) -> Messages:
     )
 
 
-# The differences between HAProxy 2.6 and 3.4 that affect the commands to it.
-#
-# `proxy/runtime_api/master.py` handles the differences that an answer shows: the reply to `reload`, and the process
-# list
-# after a failed reload. An answer without a version counts as the oldest version. `proxy/runtime_api/actions.py` has
-# one
-# form of a batch for all versions.
-#
-# The tables were verified by experiment on 2.6.12, 2.8.25, 3.0.11, 3.2.26 and 3.4.7. An option that is in no table is
-# sent; if HAProxy refuses it, the refusal is a reason to reload.
+# Differences between versions, verified on 2.6.12, 2.8.25, 3.0.11, 3.2.26 and 3.4.7. An option that is in no table is
+# sent; if HAProxy refuses it, the daemon reloads.
 
 Version: TypeAlias = tuple[int, int]
 
@@ -97,7 +88,7 @@ CHROOT_NEEDS_RIGHT_BEFORE: Version = (3, 3)
 
 
 RELOAD_ANSWERS_SINCE: Version = (2, 7)
-"""Older versions answer `reload` at once and with an empty text, or not at all."""
+"""Older versions respond to `reload` at once with an empty text, or not at all."""
 
 
 def version_of(text: str) -> Version:
@@ -111,19 +102,14 @@ def is_refused_by_add_server(option: str, version: Version) -> bool:
     return option in _REFUSED_BY_ADD_SERVER or version < _ADD_SERVER_SINCE.get(option, OLDEST)
 
 
-# The commands of HAProxy's master, and the parsers of their answers.
-#
-# Differences between versions that an answer shows are handled here: from 2.7 on the master answers `reload` when the
-# reload has ended; before 2.7 the answer comes at once and is empty.
-#
-# Source: HAProxy's management guide, "Master CLI", 2.6 and 3.0.
+# Source: HAProxy's management guide, "Master CLI".
 
 SHOW_PROC = "show proc"
 RELOAD = "reload"
 
 
 def by_master(question: str, pid: int) -> str:
-    """Return the question for the master socket: a prefix makes the master forward each command to a worker."""
+    """Prefix each command so that the master forwards it to this worker."""
     return ";".join(f"@!{pid} {command}" for command in question.split(";"))
 
 
@@ -145,7 +131,7 @@ class Processes:
     workers: tuple[Worker, ...]
     old_workers: tuple[Worker, ...]
     version: Version = OLDEST
-    """The master's version; the oldest supported one if the answer does not name it."""
+    """The master's version; the oldest supported one if `show proc` does not name it."""
 
 
 _PROC_ROW = re.compile(
@@ -154,7 +140,7 @@ _PROC_ROW = re.compile(
 
 
 def parse_proc(text: str) -> Processes:
-    """Parse the answer to `show proc`: the master, then sections for the workers, the old workers and programs."""
+    """Parse `show proc`: the master, then sections for workers, old workers and programs."""
     check_ending(SHOW_PROC, text)
     section = ""
     rows: dict[str, list[re.Match[str]]] = {}
@@ -202,26 +188,26 @@ def _workers(rows: list[re.Match[str]]) -> Iterator[Worker]:
 
 
 class ReloadOutcome(Enum):
-    """The result of a reload that the answer to `reload` proves."""
+    """What the response to `reload` proves."""
 
     LOADED = "loaded"
     FAILED = "failed"
     UNKNOWN = "unknown"
-    """HAProxy 2.6 and older: the answer is empty, and only `show proc` shows the result."""
+    """HAProxy 2.6: the response is empty, and only `show proc` shows the result."""
     BUSY = "busy"
     """HAProxy still loads its file for an earlier reload, and has not started another."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReloadAnswer:
-    """The answer to `reload`, with HAProxy's messages during the load."""
+    """The response to `reload`, with HAProxy's startup messages."""
 
     outcome: ReloadOutcome
     messages: Messages
 
 
 def parse_reload(text: str) -> ReloadAnswer:
-    """Parse the answer to `reload`: `Success=1` or `Success=0`, `--` and the log of the start; or an empty text."""
+    """Parse `Success=1` or `Success=0`, `--` and the startup log; or an empty response."""
     first, _, rest = text.strip().partition("\n")
     if not first:
         return ReloadAnswer(ReloadOutcome.UNKNOWN, Messages((), ()))
@@ -236,10 +222,7 @@ def parse_reload(text: str) -> ReloadAnswer:
 _BUSY = "Another reload is still in progress"
 
 
-# The sessions of HAProxy's old workers, from `show sess`.
-#
-# A session is a request, or a connection of a TCP service. After a reload, the old worker ends with its last
-# connection.
+# A session is a request, or a connection of a TCP service. An old worker ends with its last connection.
 
 SHOW_SESSIONS = "show sess"
 SHOW_OLD_WORKER = f"show info;{SHOW_SESSIONS}"
@@ -278,13 +261,13 @@ class OldWorker:
 
 
 def connections_in(text: str) -> int:
-    """Return the number of client connections in an answer to `SHOW_OLD_WORKER`. Raises `ProxyGarbled`."""
+    """Return the client connections in a response to `SHOW_OLD_WORKER`. Raises `ProxyGarbled`."""
     found = _CONNECTIONS.search(text)
     return number(SHOW_OLD_WORKER, found[1] if found else "")
 
 
 def sessions_in(text: str) -> Iterator[Session]:
-    """Yield the sessions of services in an answer to `SHOW_SESSIONS`; requests on HAProxy's own sockets are none."""
+    """Yield the sessions in a response to `SHOW_SESSIONS`, except those on HAProxy's own sockets."""
     for found in _SESSION.finditer(text):
         session, client, service, server, age = found.groups()
         if service not in _NONE:

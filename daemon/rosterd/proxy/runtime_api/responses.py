@@ -12,11 +12,11 @@ from rosterd.model import Address
 _MAX_QUOTE = 200
 
 _SMALL_NUMBERS: Final = {str(value): value for value in range(256)}
-"""Most numbers in an answer are small, and an answer about ten thousand servers has a quarter of a million of them."""
+"""A lookup is faster than parsing: a response for 10,000 servers has 250,000 numbers, most of them small."""
 
 
 def number(command: str, text: str) -> int:
-    """Return a field of an answer as a number; raises ProxyGarbled for other text."""
+    """Parse a numeric field. Raises `ProxyGarbled`."""
     if (known := _SMALL_NUMBERS.get(text)) is not None:
         return known
     # isdecimal alone accepts digits of other scripts.
@@ -35,41 +35,37 @@ def read_address(text: str) -> Address:
 
 
 def check_ending(command: str, text: str) -> None:
-    """Raise ProxyGarbled unless the answer is complete."""
+    """Raise `ProxyGarbled` if the response is truncated."""
     # Every answer ends with an empty line. An answer without it was cut short, perhaps exactly between two servers.
     if not text.endswith("\n\n"):
         raise ProxyGarbled(f"HAProxy's answer to '{command}' was cut short after {last_line(text)[:_MAX_QUOTE]!r}")
 
 
 def last_line(text: str) -> str:
-    """Return the last line of an answer that is not empty."""
     return (text.strip().splitlines() or [""])[-1]
 
 
 def garbled(command: str, line: str) -> ProxyGarbled:
-    """Return the error for an unexpected line."""
     quote = line[:_MAX_QUOTE]
     return ProxyGarbled(f"HAProxy's answer to '{command}' cannot be understood: {quote!r}")
 
-
-# Results that are used again from one text to the next: of thousands of lines, nearly all are as they were.
-#
-# `functools.lru_cache` would either forget all lines of a long text, or keep those of many texts.
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 
 class Recent(Generic[K, V]):
-    """The results of a pure function for all inputs of the last round; those of earlier rounds are forgotten."""
+    """Memoizes a pure function for the inputs of the last batch only.
+
+    `functools.lru_cache` would either evict all lines of a long text, or keep those of many texts.
+    """
 
     def __init__(self, function: Callable[[K], V]) -> None:
-        """Start without results."""
         self._function = function
         self._known: dict[K, V] = {}
 
     def results(self, inputs: Iterable[K]) -> Iterator[V]:
-        """Yield the result for each input. A round that is not read to its end leaves what is known as it was."""
+        """Yield the result for each input. The cache changes only if the batch is consumed to its end."""
         known, found = self._known, {}
         for each in inputs:
             if each not in found:
@@ -78,5 +74,4 @@ class Recent(Generic[K, V]):
         self._known = found
 
     def cache_clear(self) -> None:
-        """Forget all results."""
         self._known = {}

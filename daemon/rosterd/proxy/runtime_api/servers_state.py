@@ -3,22 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 
 from rosterd.model import Address, AdminState, AgentCheck, RunningServer
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.runtime_api.responses import Recent, check_ending, garbled, number, read_address
 from rosterd.proxy.runtime_api.stats import check_failure
-
-# Parses the rows of `show servers state` that have changed since the last answer.
-#
-# The answer has a row for each server, and it is read after every change. All rows differ each time, in columns that
-# say
-# nothing new: the time since the last change, and whether a later check runs just now. Rows that are the same but for
-# these give the same objects, and an answer with nothing but such rows gives the same mapping. Other mappings share
-# their
-# entries with the last one, so that comparisons look only at what has changed.
 
 AGE = "srv_time_since_last_change"
 STATUS = "srv_check_status"
@@ -34,62 +25,41 @@ _RUNS, _RESTS = "7", "6"
 
 
 @dataclass(frozen=True, slots=True)
-class _Answer:
-    """The rows of an answer without what says nothing new, and the servers that they give.
-
-    `ends` has what stands before and after the age in each row; empty until an answer has brought nothing new.
-    """
+class _Response:
+    """The normalized rows of a response, and their servers."""
 
     rows: Sequence[str] = ()
-    ends: Sequence[tuple[str, str]] = ()
     backends: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
 
 class StateRows:
-    """The rows of answers with these columns; `parse` returns a row's backend and server.
+    """Parses only the rows that changed since the previous response; `parse` returns a row's backend and server.
 
-    Threads may read answers at the same time: the last one is a value.
+    Unchanged rows give the same objects, and mappings share their entries, so later comparisons cost little.
+    Thread-safe, because the previous response is replaced as one value.
     """
 
     def __init__(self, columns: Sequence[str], parse: Callable[[str], tuple[str, RunningServer]]) -> None:
-        """Start without rows."""
         self._age, self._status, self._result, self._check = map(columns.index, (AGE, STATUS, RESULT, CHECK))
         self._last = max(self._age, self._status, self._result, self._check)
         self._parsed = Recent(parse)
-        self._last_answer = _Answer()
+        self._previous = _Response()
 
     def backends(self, lines: Sequence[str]) -> Mapping[str, Mapping[str, RunningServer]]:
         """Return the servers by backend and name."""
-        last = self._last_answer
-        rows = self._steady_rows(lines, last)
+        last = self._previous
+        rows = [self._normalized(line) for line in lines]
         if rows != last.rows:
             found: dict[str, dict[str, RunningServer]] = {}
             for service, server in self._parsed.results(rows):
                 found.setdefault(service, {})[server.name] = server
             backends = {name: _sharing(last.backends.get(name, {}), servers) for name, servers in found.items()}
-            self._last_answer = _Answer(rows, (), backends)
+            self._previous = _Response(rows, backends)
             return backends
-        if not last.ends:
-            self._last_answer = replace(last, ends=[self._around_age(row) for row in rows])
         return last.backends
 
-    def _steady_rows(self, lines: Sequence[str], last: _Answer) -> list[str]:
-        """Return the rows without what says nothing new. In quiet only their age differs, which is found fast."""
-        if not last.ends or len(lines) != len(last.ends):
-            return [self._steady(line) for line in lines]
-        return [
-            row
-            if line.startswith(begin) and line.endswith(end) and line[len(begin) : -len(end)].isdecimal()
-            else self._steady(line)
-            for line, row, (begin, end) in zip(lines, last.rows, last.ends, strict=True)
-        ]
-
-    def _around_age(self, row: str) -> tuple[str, str]:
-        words = row.split(" ")
-        return " ".join((*words[: self._age], "")), " ".join(("", *words[self._age + 1 :]))
-
-    def _steady(self, line: str) -> str:
-        """Return a row as it was before the check that runs now, if an earlier one has ended; without its age."""
+    def _normalized(self, line: str) -> str:
+        """Blank out what differs in every poll: the row's age, and that a repeated check is running."""
         words = line.split(" ", self._last + 1)
         if len(words) <= self._last:
             return line  # the parser refuses it
@@ -190,17 +160,14 @@ class HealthRow:
 
 
 def parse_servers_state(text: str) -> Mapping[str, Mapping[str, RunningServer]]:
-    """Parse the answer to `show servers state`, by backend and then by server; it lacks backends without servers.
-
-    A server that is as it was in an earlier answer is the same object: most are, and comparing them costs little then.
-    """
+    """Return the servers by backend and name; backends without servers are absent. Cached by `StateRows`."""
     header, lines = _state_table(text, _STATE_COLUMNS)
     return _known_rows(tuple(header)).backends(lines)
 
 
 @lru_cache(maxsize=1)
 def _known_rows(columns: Sequence[str]) -> StateRows:
-    """Return what is known of the rows of a table with these columns."""
+    """Return the process-wide cache for responses with these columns."""
 
     def parsed(line: str) -> tuple[str, RunningServer]:
         row = _state_row(columns, line)
@@ -210,10 +177,9 @@ def _known_rows(columns: Sequence[str]) -> StateRows:
 
 
 def health_rows(text: str) -> Iterator[HealthRow]:
-    """Yield the health of each server in a `show servers state` that gets no traffic and has a check of its own.
+    """Yield the servers with their own check that get no traffic, or whose check is ignored.
 
-    A server whose check is ignored is among them. Most servers get traffic, and there may be thousands of them: their
-    rows are skipped after a look at four columns.
+    The other rows, possibly thousands, are skipped after reading four columns.
     """
     header, lines = _state_table(text, _HEALTH_COLUMNS)
     state, admin, weight, check = map(header.index, ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK))

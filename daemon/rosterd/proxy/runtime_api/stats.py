@@ -1,4 +1,7 @@
-"""Parsers of `show stat`: check results, and the traffic of servers and services."""
+"""Parsers of `show stat`: check results, and the traffic of servers and services.
+
+Counters restart at zero with each worker, unless `proxy.keep_counters` is set.
+"""
 
 from __future__ import annotations
 
@@ -14,20 +17,19 @@ from rosterd.proxy.runtime_api.responses import check_ending, garbled, number
 from rosterd.weights.ejection import Counters
 
 SHOW_SERVER_STAT = "show stat -1 4 -1"
-"""The command for the rows of all servers."""
 
 _TEXT, _NUMBER, _SKIPPED = "([^,\n]*+)", "([0-9]{1,19})", "[^,\n]*+"
 """The cells of a row: a text that is read, a number, and a cell that is not read."""
 
 
 def parse_sessions(text: str) -> Mapping[ServerKey, int]:
-    """Parse answers to `show stat` for servers: current requests to each (service, server), queued ones included."""
+    """Return the current requests of each (service, server) in `show stat`, queued ones included."""
     rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname"), numbers=("qcur", "scur"))
     return {(service, server): int(queued) + int(running) for service, server, queued, running in rows}
 
 
 def stat_rows(command: str, text: str, *, texts: Sequence[str], numbers: Sequence[str]) -> Iterator[tuple[str, ...]]:
-    """Parse answers to `show stat`: yield the columns `texts` and `numbers` of each row, the numbers as digits."""
+    """Yield the columns `texts` and `numbers` of each row of `show stat`, the numbers as digits."""
     check_ending(command, text)
     tables = StatTables(command, texts=texts, numbers=numbers)
     yield from tables.rows(text)
@@ -35,10 +37,10 @@ def stat_rows(command: str, text: str, *, texts: Sequence[str], numbers: Sequenc
 
 
 class StatTables:
-    """Reads answers to `show stat` line by line, while HAProxy still writes the rest.
+    """A streaming parser of `show stat` responses.
 
-    Each answer begins with the names of its columns, and ends with an empty line. The rest of a line after the last
-    column that is read, with texts that servers have sent, is not looked at.
+    Each response begins with its column names and ends with an empty line. Columns after the last wanted one,
+    which can hold text from servers, are not parsed.
     """
 
     def __init__(self, command: str, *, texts: Sequence[str], numbers: Sequence[str]) -> None:
@@ -63,12 +65,12 @@ class StatTables:
                 at += len(line) + 1
 
     def check_end(self) -> None:
-        """Raise `ProxyGarbled` unless the last answer is complete."""
+        """Raise `ProxyGarbled` if the last response is truncated."""
         if self._row is not None or not self._places:
             raise ProxyGarbled(f"HAProxy's answer to '{self._command}' was cut short")
 
     def _begin_or_end(self, line: str) -> None:
-        """Take a line that is no row: the names of the columns, or the empty line after an answer."""
+        """Handle a header line, or the empty line that ends a response."""
         if not line:
             self._row = None
             return
@@ -85,10 +87,8 @@ class StatTables:
         self._places = tuple(found.index(column) + 1 for column in wanted)
 
 
-# The results of health checks.
-#
-# `show servers state` has a number for each result, `show stat` a short name such as L4CON. Source: the enumeration
-# `healthcheck_status` of HAProxy, the same from 2.6 to 3.4.
+# Check results are numbers in `show servers state` and names such as L4CON in `show stat`. Source: HAProxy's
+# enumeration `healthcheck_status`, the same from 2.6 to 3.4.
 
 _FAILURES: Final = (
     (4, "HANA", CheckFailure.TRAFFIC),
@@ -120,14 +120,10 @@ def status_question(ids: Iterable[int]) -> str:
 
 
 def statuses_in(text: str) -> Mapping[ServerKey, str]:
-    """Parse the answer to `status_question`; a check that is running has no status. Raises `ProxyGarbled`."""
+    """Parse the response to `status_question`; a running check has no status. Raises `ProxyGarbled`."""
     rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname", "check_code"), numbers=("sid",))
     return {(service, server): code for service, server, code, _ in rows if code not in ("", "0")}
 
-
-# The request counters of each server, from HAProxy's `show stat`.
-#
-# They count from the start of the current worker, unless `proxy.keep_counters` is set.
 
 _COLUMNS = ("stot", "eresp", "cli_abrt", "hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_other", "hrsp_5xx")
 
@@ -144,13 +140,8 @@ def counters_in(text: str) -> Iterator[tuple[ServerKey, Counters]]:
         yield (service, server), Counters(sent, sum(statuses), statuses[-1], broken, aborted, active)
 
 
-# The counters of each service, from HAProxy's `show stat`.
-#
-# They count from the start of the current worker: after a reload they begin at zero, unless
-# `proxy.keep_counters` is set.
-
 SHOW_SERVICES = "show stat -1 2 -1"
-"""The command for the backends (2) of all proxies: its answer does not grow with the number of servers."""
+"""The command for the backends (2) of all proxies: its response does not grow with the number of servers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,7 +161,7 @@ class ServiceCounters:
 
 
 def service_counters_in(text: str) -> Mapping[str, ServiceCounters]:
-    """Return the counters in an answer to `SHOW_SERVICES`, by service. Raises `ProxyGarbled`."""
+    """Parse the response to `SHOW_SERVICES`. Raises `ProxyGarbled`."""
     rows = stat_rows(
         SHOW_SERVICES,
         text,
@@ -190,11 +181,7 @@ def _optional(text: str) -> int:
     return number(SHOW_SERVICES, text or "0")
 
 
-# The traffic of each server, from HAProxy's `show stat`.
-#
-# The figures are for display only; the daemon decides nothing by them. They are those of the current worker: they do
-# not
-# include the connections that an old worker still serves after a reload, and a new worker starts to count at zero.
+# Traffic figures are for display only, and lack the connections that old workers still serve.
 
 SHOW_TRAFFIC = "show stat -1 6 -1"
 """The command for the backends (2) and the servers (4) of all proxies."""
@@ -239,18 +226,16 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """HAProxy's answer at `at` (monotonic seconds); without traffic, `error` is the reason."""
+    """The result of a poll at `at` (monotonic seconds); without traffic, `error` is the reason."""
 
     at: float | None
     traffic: Traffic | None
     error: str
 
     def of_server(self, service: str, server: str) -> Figures | None:
-        """Return a server's figures; None if they are unknown."""
         return self.traffic.servers.get((service, server)) if self.traffic else None
 
     def of_service(self, service: str) -> Figures | None:
-        """Return a service's figures; None if they are unknown."""
         return self.traffic.services.get(service) if self.traffic else None
 
 
@@ -271,10 +256,9 @@ def figures_in(text: str) -> Iterator[tuple[tuple[str, str | None], Figures]]:
 
 
 class TrafficAnswer:
-    """Reads the answer to these commands while HAProxy still writes the rest."""
+    """A streaming parser of the response to `SHOW_TRAFFIC` or `traffic_of`."""
 
     def __init__(self) -> None:
-        """Start without figures."""
         self._tables = StatTables(SHOW_TRAFFIC, texts=_TEXTS, numbers=_NUMBERS)
         self._services: dict[str, Figures] = {}
         self._servers: dict[ServerKey, Figures] = {}
@@ -288,7 +272,7 @@ class TrafficAnswer:
                 self._servers[service, server] = figures
 
     def traffic(self) -> Traffic:
-        """Return all figures. Raises `ProxyGarbled` if the answer was cut short."""
+        """Return all figures. Raises `ProxyGarbled` if the response was truncated."""
         self._tables.check_end()
         return Traffic(self._services, self._servers)
 

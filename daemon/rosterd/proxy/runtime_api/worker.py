@@ -1,4 +1,7 @@
-"""Polls of a worker, of all servers or of a few: commands and parsers."""
+"""Polls of a worker, of all servers or of a few: commands and parsers.
+
+Source: HAProxy's management guide, "Unix Socket commands".
+"""
 
 from __future__ import annotations
 
@@ -26,30 +29,19 @@ from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line
 from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_servers_state
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, SHOW_SERVER_STAT, parse_sessions
 
-# What the daemon reads of a worker after each change: the commands, and the parser of their answers.
-#
-# Rules:
-#
-# - A command is one line, and an answer is one text. The text has no status code, so each parser names what it expects
-#   and raises `ProxyGarbled`, with the command and the unexpected line, for everything else.
-# - Differences between versions that an answer shows are handled by its parser: here, in `show_servers_state.py`,
-#   `show_stat.py` and `master.py`.
-#
-# Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.0.
-
 SHOW_INFO = "show info"
 
 MARK = "rosterd:"
-"""The beginning of the description in a configuration by rosterd; the digest of the structure follows."""
+"""The prefix of `description` in rosterd's configurations; the config hash follows."""
 
 
 OBSERVE = f"{SHOW_INFO};{SHOW_SERVERS}"
-"""Both commands in one line, so that both answers come from the same worker."""
+"""Both commands in one line, so that the same worker responds to both."""
 
 OBSERVE_WITH_SESSIONS = f"{OBSERVE};{SHOW_SERVER_STAT}"
 
 MAX_ASKED = 20
-"""Maximum number of servers that are asked for one by one; for more, the answer for all servers is read."""
+"""Maximum number of servers that are queried one by one; for more, all servers are read."""
 
 
 def observation_of(servers: Collection[tuple[str, int]]) -> str:
@@ -73,7 +65,7 @@ class Info:
 
 
 def parse_observation(text: str) -> Running:
-    """Parse the answer to `observation_of` some servers: the answers to its commands, each with a blank line."""
+    """Parse the responses to the commands of `observation_of`, each of which ends with a blank line."""
     info_text, blank, rest = text.lstrip("\n").partition("\n\n")
     if not blank:
         raise garbled(OBSERVE, last_line(text))
@@ -91,18 +83,18 @@ def parse_observation(text: str) -> Running:
 
 
 def structure_of(info: Info) -> str:
-    """Return the digest of the running configuration, empty if it has none."""
+    """Return the config hash of the running configuration; empty if it has none."""
     return info.description.removeprefix(MARK) if info.description.startswith(MARK) else ""
 
 
 _INFO_FIELDS = {
     key: re.compile(rf"(?m)^{key}:[ \t]*(.*?)[ \t]*$") for key in ("Version", "Pid", "description", "Stopping")
 }
-"""The answer has dozens of fields and is read often, so the parser searches only for these."""
+"""`show info` has dozens of fields and is polled often, so the parser searches only for these."""
 
 
 def parse_info(text: str) -> Info:
-    """Parse the answer to `show info`, which has lines of `Key: value`."""
+    """Parse the `Key: value` lines of `show info`."""
     return Info(
         version=_field(text, "Version"),
         pid=number(SHOW_INFO, _field(text, "Pid")),
@@ -123,16 +115,6 @@ def _field(text: str, key: str) -> str:
     return value
 
 
-# Reads the state of a few servers, while the others count as they were.
-#
-# `show servers state` has a row for each server, and after each change of one among thousands only that one is of
-# interest. `show stat` gives one server, in other words. Rules:
-#
-# - The result is what `show servers state` would give. If a row does not clearly say all of that, there is no result,
-# and
-#   the caller reads all servers.
-# - All servers are still read at intervals: a change by another hand is seen then.
-
 SHOW_SERVER = "show stat -1 4"
 
 _NOT_CHECKED_YET = "INI"
@@ -147,14 +129,16 @@ _COLUMNS = frozenset(
 
 
 class _Unclear(Exception):
-    """A row does not say all that is to be known of its server."""
+    """A row of `show stat` does not determine its server's state."""
 
 
 @dataclass(frozen=True, slots=True)
 class PartialQuery:
-    """A question for the servers with these ids, to the worker that ran what is known as `before`.
+    """A poll of a few servers by `show stat`; all others are taken from `before`.
 
-    `without_check` are those that have just been added without a health check.
+    `show servers state` cannot select a server among thousands. The result equals that of a full poll, or there
+    is none and the caller makes one. Periodic full polls find changes by others. `without_check` are servers just
+    added without a health check.
     """
 
     before: Running
@@ -163,9 +147,9 @@ class PartialQuery:
 
     @classmethod
     def of(cls, before: Running, others: Iterable[ServerKey], actions: Sequence[Action] = ()) -> PartialQuery | None:
-        """Return the question for the servers that these actions change, and for the others.
+        """Return the query for the servers that these actions change, and for `others`.
 
-        Returns None if all servers have to be read: these are too many, or one has an agent or tracks another.
+        None if a full poll is needed: they are too many, or one has an agent check or tracks another.
         """
         ids: dict[ServerKey, int] = {}
         without_check = set()
@@ -190,14 +174,10 @@ class PartialQuery:
 
     @property
     def question(self) -> str:
-        """The command to send."""
         return ";".join((SHOW_INFO, *(f"{SHOW_SERVER} {number}" for number in sorted(set(self.ids.values())))))
 
     def running_by(self, text: str) -> Running | None:
-        """Return what HAProxy runs by the answer to the question; None if that does not say all of it.
-
-        Raises ProxyGarbled.
-        """
+        """Return the state by the response; None if a full poll is needed. Raises `ProxyGarbled`."""
         check_ending(SHOW_SERVER, text)
         info_text, *answers = (answer for answer in text.split("\n\n") if answer.strip())
         before, info = self.before, parse_info(info_text)
@@ -224,11 +204,11 @@ class PartialQuery:
 
 
 _NEEDING_MORE = frozenset({"agent-check", "track"})
-"""Options of a server of which a row of `show stat` does not say all."""
+"""Server options whose effects `show stat` does not fully show."""
 
 
 def _rows(answer: str) -> Iterator[Mapping[str, str]]:
-    """Yield the rows of an answer to `show stat` by column. Texts that servers have sent are quoted in it."""
+    """Yield the rows of `show stat` by column. Text from servers is quoted there."""
     header, *rows = csv.reader(answer.strip().removeprefix("# ").splitlines())
     if not set(header) >= _COLUMNS:
         raise garbled(SHOW_SERVER, answer)
