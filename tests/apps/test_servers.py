@@ -156,7 +156,8 @@ def everyday_events(site, first, joining, probe):
     """Join, drain, reload and leave; `probe` sends a request and returns who responded."""
 
     def responding():
-        return {probe() for _ in range(12)}
+        # Many, since the other clients may take every second turn for a while.
+        return {probe() for _ in range(30)}
 
     reloads = site.reloads
     node = site.join(joining)
@@ -190,7 +191,6 @@ def test_grpc_is_balanced_per_call(site, row, kind):
     assert site.reloads == reloads
     call = site.grpc_client(*target)
     assert call("stream") == "a b NOT_FOUND 'the end'"
-    # One client at a time would take turns with the probe, which would then always get the same server.
     with traffic([site.grpc_client(*target) for _ in range(2)], servers, row):
         everyday_events(site, servers[0], servers[1], call)
 
@@ -327,12 +327,13 @@ def test_service_with_only_static_servers(site):
     assert balancer.running_names() == set(endpoints)
     browsers = [Browser(balancer) for _ in range(2)]
     assert sorted({browser() for _ in range(4)}.pop() for browser in browsers) == ["127.0.0.1", by_address.address]
-    status = balancer.daemon.command("status")
-    assert "not serving" not in status.stdout
-    assert "2 of 2 servers up" in status.stdout
+    status = balancer.daemon.command("status", "--check")
+    assert status.returncode == 0, status.stdout
+    listed = balancer.daemon.command("status").stdout
+    assert all(endpoint in listed for endpoint in endpoints)
 
     by_address.kill()
-    balancer.until(lambda: "1 of 2 servers up" in balancer.daemon.command("status").stdout, "the failure to be shown")
+    balancer.until(lambda: balancer.daemon.command("status", "--check").returncode == 1, "a warning")
     assert {browser() for browser in browsers} == {"127.0.0.1"}
     by_name.kill()
     balancer.until(lambda: balancer.daemon.command("status", "--check").returncode == 2, "the service to be down")
