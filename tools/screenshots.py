@@ -14,7 +14,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -46,7 +46,7 @@ SERVICES = {
 
 
 @contextmanager
-def running(services: Sequence[dict[str, object]] = ()) -> Iterator[Balancer]:
+def running(services: Sequence[Mapping[str, object]] = ()) -> Iterator[Balancer]:
     with (
         tempfile.TemporaryDirectory(prefix="shots-") as directory,
         Balancer(Path(directory), {"services": list(services)} if services else None) as balancer,

@@ -178,7 +178,7 @@ def _about(server: ServerLine, *, is_wide: bool) -> str:
     texts = (
         (server.address, server.note) if is_wide else (server.note.replace("health check failed: ", ""), server.address)
     )
-    return "  ".join(filter(None, texts))
+    return "  ".join(text for text in texts if text not in {"", server.name})
 
 
 def print_states(answer: Mapping[str, Any]) -> None:
