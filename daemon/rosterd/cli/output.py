@@ -104,7 +104,7 @@ def print_balancers(answer: Mapping[str, Any]) -> None:
 def print_status(answer: Json, hidden: Container[Mood] = ()) -> None:
     """Print the verdict, the problems, the servers and the details. Servers of a `hidden` mood are only counted."""
     services = [wording.service_lines(each, sys.maxsize, hidden) for each in answer["services"]]
-    print_lines([verdict_line(answer), *trouble_lines(answer, {problems.KEPT, problems.MANUAL_STATE}), ()])
+    print_lines([verdict_line(answer), *trouble_lines(answer, {problems.KEPT}), ()])
     print_lines(server_table(answer, services, is_wide=True))
     if more := sum(each.more for each in services):
         _print_line(f"{wording.counted(more, 'more server')} not shown")

@@ -70,9 +70,10 @@ def test_status_begins_with_verdict_problems_and_servers(capsys: pytest.CaptureF
     by_hand = server("web-4", state="drain", weight=0, manual_state="drain", address="2001:db8::1")
     print_status({**quiet(service("nodes", *rows, by_hand, leaving=leaving)), "uptime_s": 90_061.0})
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
-    assert lines[:11] == [
+    assert lines[:12] == [
         "health checks pending, in sync",
         "down: nodes/web-2: health check failed: L4CON",
+        "manual override: nodes/web-4: drain set manually",
         "",
         "SERVICE STATE SINCE WEIGHT FAILURES ACTIVE REQ/S ROUTE",
         "SERVER since reload now 1 s ADDRESS",
