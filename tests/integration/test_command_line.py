@@ -676,3 +676,9 @@ class TestBesideDaemon:
             result = node.runs("members", "--json")
         empty = {"format": 1, "members": [], "page": {"total": 0, "next": None}}
         assert (result.exit_code, json.loads(result.stdout)) == (0, empty)
+
+
+def test_powershell_completion_of_a_release_is_still_served():
+    environ = {"_ROSTERD_COMPLETE": "complete_powershell", "_TYPER_COMPLETE_ARGS": "rosterd keys"}
+    done = subprocess.run([PROGRAM], env=os.environ | environ, capture_output=True, text=True, check=True)
+    assert done.stdout == "list::: \nrotate::: \n"

@@ -83,7 +83,7 @@ show_option = click.option(
 def serve_old_script(app: click.Command) -> int | None:
     """Serve a request in the protocol of earlier releases and return the exit code; None without such a request."""
     action, _, shell = os.environ.get(VARIABLE, "").partition("_")
-    if action not in ("source", "complete") or shell not in _FILES:
+    if action not in ("source", "complete") or shell not in (*_FILES, "powershell"):
         return None
     if action == "source":
         click.echo(_script(app, shell))
@@ -92,6 +92,8 @@ def serve_old_script(app: click.Command) -> int | None:
         words = [*split_arg_string(os.environ["COMP_WORDS"]), ""][: int(os.environ["COMP_CWORD"]) + 1]
     else:
         typed = os.environ.get("_TYPER_COMPLETE_ARGS", "")
+        if shell == "powershell" and not os.environ.get("_TYPER_COMPLETE_WORD_TO_COMPLETE"):
+            typed += " "
         words = split_arg_string(typed) + ([""] if typed.endswith(" ") else [])
     found = ShellComplete(app, {}, PROGRAM, VARIABLE).get_completions(words[1:-1], "".join(words[-1:]))
     names = [item.value for item in found if item.type == "plain" and re.fullmatch(r"[\w-]+", item.value)]
@@ -99,6 +101,8 @@ def serve_old_script(app: click.Command) -> int | None:
         return 0 if names else 1  # with 1, fish completes file names
     if shell == "zsh":  # the script evaluates this
         click.echo(f"compadd -- {' '.join(names)}" if names else "_files")
+    elif shell == "powershell":  # its script expects a help text after each name
+        click.echo("".join(f"{name}::: \n" for name in names), nl=False)
     else:
         click.echo("\n".join(names))
     return 0
