@@ -20,7 +20,8 @@ MAX_FRAME = 1024 * 1024
 TEXT_PER_SERVICE = 4096
 """Further characters for each service: the limits are meant for endless loops, not for many services."""
 
-_COMMENT = re.compile(r"\{#.*?#\}", re.DOTALL)
+_COMMENT = re.compile(r"\{#.*?#\}|^ *#[^{\n]*$", re.DOTALL | re.MULTILINE)
+"""A comment of Jinja, or one of HAProxy without a tag."""
 _BALANCERS = re.compile(r"\bbalancers?\b")
 _INCLUDES = re.compile(r"\{%[-+]?\s*(?:include|import|from|extends)\b")
 

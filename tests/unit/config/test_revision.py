@@ -11,6 +11,7 @@ from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
+from tests.support.balancer import TEMPLATE
 from tests.support.rendering import blueprint_of, compile_template
 
 
@@ -114,3 +115,17 @@ class TestBlueprint:
         )
         assert template_servers_in(first, second) == {"nodes": {"sorry": 7, "far": None}}
         assert template_servers_in() == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        (TEMPLATE.read_text(encoding="utf-8"), False),
+        ("    # the same on every balancer\n", False),
+        ("    # written on {{ balancer.name }}\n", True),
+        ("# peers\n{% for each in balancers %}{% endfor %}", True),
+    ],
+    ids=["shipped", "comment", "tag in a comment", "loop"],
+)
+def test_balancers_are_tracked_only_for_a_template_that_may_use_them(source, expected):
+    assert Template("t", source).may_name_balancers is expected
