@@ -1,6 +1,6 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test unit simulate examples packaging compat images e2e faults apps pairs browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
+.PHONY: help setup demo test unit scenarios simulate examples packaging compat images e2e faults apps pairs browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -24,13 +24,17 @@ demo: ## Run a cluster and change it under load (DEMO=local, DEMO_STAY=1, DEMO_R
 	@compose/setup demo
 	$(call attended,.venv/bin/python -m compose demo)
 
-test: ## Run all tests (T="tests/unit -k table" for some, with pytest's own options)
+test: ## Run the unit, contract and integration tests (T="tests/unit -k table" for some, with pytest's own options)
 	@compose/setup test
 	@.venv/bin/python -m pytest -n 6 --dist loadfile $(T)
 
 unit: ## Run the tests that start no other program of the product (T="-k table" for some)
 	@compose/setup test
 	@.venv/bin/python -m pytest -n 3 tests/unit $(T)
+
+scenarios: ## Run the slow tests of the whole daemon: drains, crashes, certificates, key rotation (S="-k drain" for some)
+	@compose/setup test
+	@.venv/bin/python -m pytest tests/scenarios -n 8 --dist loadfile $(S)
 
 examples: ## Run each documented command, the examples and the demo, as a reader does (X="-k redis" for some)
 	@compose/setup test

@@ -1,4 +1,4 @@
-"""How the tests are handed out to the workers of `make test`, `make examples` and `make faults`.
+"""How the tests are handed out to the workers of `make test`, `scenarios`, `examples` and `faults`.
 
 A worker takes a file at a time, so that what a module's fixture starts is started once. Files of the long folders whose
 tests share nothing are handed out test by test: a single one may take half a minute. Those folders come first, and the
@@ -16,7 +16,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]  # xdist ships no types
 
 TREE: Final = Path(__file__).parents[1]
-LONG: Final = ("tests/integration/", "tests/contract/", "tests/examples/", "tests/faults/", "tests/fuzz/")
+LONG: Final = tuple(f"tests/{name}/" for name in ("integration", "scenarios", "contract", "examples", "faults", "fuzz"))
 SHARED: Final = 'scope="module"'
 
 

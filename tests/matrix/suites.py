@@ -7,6 +7,7 @@ from typing import Final
 
 _CONTRACT: Final = "tests/contract"
 _INTEGRATION: Final = "tests/integration"
+_SCENARIOS: Final = "tests/scenarios"
 _EXAMPLES: Final = "tests/examples"
 
 
@@ -33,9 +34,10 @@ SUITES: Final = (
     Suite(
         "runtime",
         (
-            f"{_INTEGRATION}/test_daemon_runtime.py",
-            f"{_INTEGRATION}/test_drain.py",
+            f"{_SCENARIOS}/test_daemon_runtime.py",
+            f"{_SCENARIOS}/test_drain.py",
             f"{_INTEGRATION}/test_tcp_services.py",
+            f"{_INTEGRATION}/test_routes.py",
         ),
         "changes over the runtime API",
     ),
@@ -44,13 +46,13 @@ SUITES: Final = (
         (
             f"{_INTEGRATION}/test_reload.py",
             f"{_INTEGRATION}/test_kept_health.py",
-            f"{_INTEGRATION}/test_daemon_health.py",
+            f"{_SCENARIOS}/test_daemon_health.py",
             f"{_INTEGRATION}/test_daemon_edits.py",
-            f"{_INTEGRATION}/test_daemon_healing.py",
-            f"{_INTEGRATION}/test_daemon_restraint.py",
+            f"{_SCENARIOS}/test_daemon_healing.py",
+            f"{_SCENARIOS}/test_daemon_restraint.py",
             f"{_INTEGRATION}/test_daemon_start.py",
-            f"{_INTEGRATION}/test_edits_judged.py",
-            f"{_INTEGRATION}/test_daemon_traffic.py",
+            f"{_SCENARIOS}/test_edits_judged.py",
+            f"{_SCENARIOS}/test_daemon_traffic.py",
         ),
         "reloads, edits, and what goes wrong with them",
     ),

@@ -67,7 +67,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "make serf VERSION=0.10.1",
         'PATH="$PWD/.programs/haproxy-3.4/bin:$PATH" make test T=tests/contract',
     ),
-    "signs in on other machines; tests/integration/test_drain.py rolls with another command": (
+    "signs in on other machines; tests/scenarios/test_drain.py rolls with another command": (
         "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",
     ),

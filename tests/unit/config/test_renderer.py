@@ -108,7 +108,7 @@ async def test_killed_process_is_replaced() -> None:
 
 
 async def test_process_killed_for_its_processor_time_is_an_error_of_the_template() -> None:
-    """The template is not rendered again. tests/integration/test_files_that_hang.py tests an endless template."""
+    """The template is not rendered again. tests/scenarios/test_files_that_hang.py tests an endless template."""
     others = set(rendering_processes(os.getpid()))
     with closing(Renderer()) as renderer:
         await renderer.revision(Settings(), Template("t.j2", MARK))
