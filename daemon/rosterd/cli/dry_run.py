@@ -263,7 +263,7 @@ def _refuse_moved_servers(blueprint: ConfigRevision, table: Table, status: Mappi
     applied = (
         ServiceSettings(name=name, match=routing["match"], port=routing["port"])
         for name, routing in routes.items()
-        if "port" in routing
+        if "port" in routing and routing["match"]  # no member serves in a service with only static servers
     )
     if moved := moved_servers(Ports(applied), blueprint.ports, table.members()):
         raise SettingsError((moved,))
