@@ -43,6 +43,8 @@ class Site(ExitStack):
         services = [{"name": "nodes", **service}, *others]
         balancer = self.enter_context(Shipped(directory, {"services": services, **sections}))
         balancer.start()
+        checked = balancer.daemon.command("check")
+        assert checked.returncode == 0, checked.stderr
         if self.balancers:
             balancer.agent.join_now(self.balancers[0].agent.gossip)
         self.balancers.append(balancer)
