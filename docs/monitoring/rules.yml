@@ -18,7 +18,7 @@ groups:
           severity: critical
         annotations:
           summary: 'rosterd is not ready'
-          description: 'No complete state is in force, HAProxy does not answer, or the member table is stale.'
+          description: 'No complete state has been applied, HAProxy does not respond, or the member table is stale.'
           runbook: docs/troubleshooting.md#rosterd-is-not-ready
       - alert: RosterdAgentLost
         expr: rosterd_agent_up == 0
@@ -27,7 +27,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the Serf agent does not answer'
-          description: 'The last known members stay in force.'
+          description: 'The last known members keep serving.'
           runbook: docs/troubleshooting.md#the-agent-is-lost
       - alert: RosterdHAProxyLost
         expr: rosterd_haproxy_up == 0
@@ -107,7 +107,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'an edit of settings or template is not in force'
+          summary: 'an edit of settings or template is not applied'
           description: 'The last known good ones are. rosterd status has the error.'
           runbook: docs/troubleshooting.md#an-edit-is-rejected
       - alert: RosterdApplyFailing

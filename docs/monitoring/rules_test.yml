@@ -99,7 +99,7 @@ tests:
               job: rosterd
             exp_annotations:
               summary: 'rosterd is not ready'
-              description: 'No complete state is in force, HAProxy does not answer, or the member table is stale.'
+              description: 'No complete state has been applied, HAProxy does not respond, or the member table is stale.'
               runbook: 'docs/troubleshooting.md#rosterd-is-not-ready'
   - interval: 1m
     input_series:
@@ -118,7 +118,7 @@ tests:
               job: rosterd
             exp_annotations:
               summary: 'the Serf agent does not answer'
-              description: 'The last known members stay in force.'
+              description: 'The last known members keep serving.'
               runbook: 'docs/troubleshooting.md#the-agent-is-lost'
   - interval: 1m
     input_series:
@@ -297,7 +297,7 @@ tests:
               instance: b1
               job: rosterd
             exp_annotations:
-              summary: 'an edit of settings or template is not in force'
+              summary: 'an edit of settings or template is not applied'
               description: 'The last known good ones are. rosterd status has the error.'
               runbook: 'docs/troubleshooting.md#an-edit-is-rejected'
   - interval: 1m

@@ -73,7 +73,7 @@ def balancers() -> Json:
 
 def quiet(*services: Json) -> Json:
     """Return the status of a balancer without problems, with these services, or else one with two servers."""
-    report = replace(at_work(), agent_error="", proxy_error="", action_error="", blueprint_error="")
+    report = replace(at_work(), agent_error="", proxy_error="", action_error="", revision_error="")
     no_problems: dict[str, object] = {"guard": "", "guard_overridden": ""}
     no_problems |= {kind: [] for kind in ("displaced", "barred", "full", "damped", "quarantined")}
     found = services or (service("nodes", server("web-1"), server("web-2", address="10.0.0.2")),)
@@ -87,7 +87,7 @@ def troubled() -> Json:
         agent_error="no agent at 127.0.0.1:7373",
         proxy_error="HAProxy's socket /run/haproxy.sock cannot be reached",
         action_error="the disk is full",
-        blueprint_error="haproxy.cfg.j2:3: 'nonsense' is undefined",
+        revision_error="haproxy.cfg.j2:3: 'nonsense' is undefined",
         encrypted=False,
     )
     status = status_answer(report, TRAFFIC)

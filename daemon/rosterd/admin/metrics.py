@@ -137,7 +137,7 @@ def _sides(report: Report) -> Iterator[Metric]:
     yield _plain(
         "config_candidate_rejected",
         "1 if the newest edit of settings or template was rejected, so that an older one is applied.",
-        bool(report.blueprint_error),
+        bool(report.revision_error),
     )
     yield _plain("apply_failing", "1 if the desired configuration could not be applied.", bool(report.action_error))
     yield _plain(

@@ -466,7 +466,7 @@ def status_frame(
         "refused": refused_answer(report.refused),
         "file": {"in_sync": not report.config_file_pending},
         "generations": _generations(report),
-        "blueprint": {"structure": report.desired.structure if report.desired else "", "error": report.blueprint_error},
+        "blueprint": {"structure": report.desired.structure if report.desired else "", "error": report.revision_error},
         "action_error": report.action_error,
         "reloads": report.reloads,
         "reloads_failed": report.reloads_failed,

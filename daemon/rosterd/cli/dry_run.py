@@ -93,7 +93,7 @@ if TYPE_CHECKING:
     from rosterd.api.schema import DryRun
 
 
-async def blueprint_of(loaded: Settings, settings_file: Path | None, renderer: Renderer) -> ConfigRevision:
+async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Renderer) -> ConfigRevision:
     """Combine settings with the template that they name, and warn of old names in both.
 
     Raises:
@@ -199,10 +199,10 @@ def render(settings_file: Path | None, members_file: str | None, child: RenderCh
 async def _render(settings_file: Path | None, members_file: str | None, renderer: Renderer) -> int:
     loaded = load_within(settings_file)
     answers = _asked(loaded, members_file)
-    blueprint = await blueprint_of(loaded, settings_file, renderer)
-    table, view, status = _members(blueprint, members_file, answers)
-    blueprint = _beside_others(blueprint, table, status)
-    desired = await renderer.desired(blueprint, _decided(blueprint, table, view, status))
+    revision = await revision_of(loaded, settings_file, renderer)
+    table, view, status = _members(revision, members_file, answers)
+    revision = _beside_others(revision, table, status)
+    desired = await renderer.desired(revision, _decided(revision, table, view, status))
     click.echo(desired.text, nl=False)
     return 0
 
@@ -222,23 +222,23 @@ async def _plan(
 ) -> int:
     loaded = await Admission().at_start(load_within(settings_file))
     answers = _asked(loaded, members_file)
-    blueprint = await blueprint_of(loaded, settings_file, renderer)
-    blueprint.check_rules()
-    table, view, status = _members(blueprint, members_file, answers)
-    blueprint = _beside_others(blueprint, table, status)
-    _refuse_moved_servers(blueprint, table, status)
+    revision = await revision_of(loaded, settings_file, renderer)
+    revision.check_rules()
+    table, view, status = _members(revision, members_file, answers)
+    revision = _beside_others(revision, table, status)
+    _refuse_moved_servers(revision, table, status)
     _warn_of_removed_services(loaded, status)
     socket = HAProxySocket(loaded.proxy.runtime_socket, loaded.proxy.socket_timeout_s)
     running = await observe(socket, OBSERVE_WITH_SESSIONS)
     if not view.served:
-        view = replace(view, served=inherited_lines(running, loaded.services, blueprint.template_servers))
-        view = replace(view, by_hand=_manual_states(view.served))
+        view = replace(view, served=inherited_lines(running, loaded.services, revision.template_servers))
+        view = replace(view, overrides=_manual_states(view.served))
     view = replace(view, answering=answers_in(running))
-    desired = await renderer.desired(blueprint, _decided(blueprint, table, view, status))
+    desired = await renderer.desired(revision, _decided(revision, table, view, status))
     desired = with_shares(desired, running, loaded.services, table.entries, status)
-    situation = _situation(blueprint, desired, running, status)
+    situation = _situation(revision, desired, running, status)
     planned = _planned(situation, status)
-    refused = await _refusal(loaded, desired, blueprint.template.source) if isinstance(planned.plan, Reload) else ""
+    refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
     is_known = situation.text.contents is not None
     diff = unified_diff(situation.text.text.splitlines(), desired.text.splitlines(), "running", "new", lineterm="")
     certificates = await certificate_changes(loaded, socket)
@@ -248,31 +248,31 @@ async def _plan(
     return 0 if answer["action"] == "nothing" else 1
 
 
-def check_against_daemon(blueprint: ConfigRevision) -> None:
+def check_against_daemon(revision: ConfigRevision) -> None:
     """Raise `SettingsError` if a running daemon would reject these settings because of its members."""
     try:
-        members, status = (wait() for wait in _asked(blueprint.settings, None))
-        records = records_in(members, blueprint.settings.admin.listen, lambda *_: None)
+        members, status = (wait() for wait in _asked(revision.settings, None))
+        records = records_in(members, revision.settings.admin.listen, lambda *_: None)
     except RosterdError:  # without a daemon, only the files are checked
         return
-    _refuse_moved_servers(blueprint, _table(EMPTY, records, blueprint.settings), status)
+    _refuse_moved_servers(revision, _table(EMPTY, records, revision.settings), status)
 
 
-def _refuse_moved_servers(blueprint: ConfigRevision, table: Table, status: Mapping[str, Any]) -> None:
+def _refuse_moved_servers(revision: ConfigRevision, table: Table, status: Mapping[str, Any]) -> None:
     routes = {each["name"]: each.get("routing") or {} for each in status.get("services", ())}
     applied = (
         ServiceSettings(name=name, match=routing["match"], port=routing["port"])
         for name, routing in routes.items()
         if "port" in routing and routing["match"]  # no member serves in a service with only static servers
     )
-    if moved := moved_servers(Ports(applied), blueprint.ports, table.members()):
+    if moved := moved_servers(Ports(applied), revision.ports, table.members()):
         raise SettingsError((moved,))
 
 
-def _beside_others(blueprint: ConfigRevision, table: Table, status: Mapping[str, Any]) -> ConfigRevision:
-    """Return the blueprint with the balancers of the table; a file of members does not say which one is this."""
+def _beside_others(revision: ConfigRevision, table: Table, status: Mapping[str, Any]) -> ConfigRevision:
+    """Return the revision with the balancers of the table; a file of members does not say which one is this."""
     own = status.get("agent", {}).get("address")
-    return blueprint.beside(table, ip_address(own) if own else None)
+    return revision.beside(table, ip_address(own) if own else None)
 
 
 def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> None:
@@ -284,11 +284,9 @@ def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> No
             click.echo(f"rosterd: warning: service {service['name']} would be removed, servers: {servers}", err=True)
 
 
-def _situation(
-    blueprint: ConfigRevision, desired: Desired, running: Running, status: Mapping[str, Any]
-) -> PlannerInput:
+def _situation(revision: ConfigRevision, desired: Desired, running: Running, status: Mapping[str, Any]) -> PlannerInput:
     """Return the planner's input, completed by the daemon's status (empty without a daemon) and the files on disk."""
-    proxy = blueprint.settings.proxy
+    proxy = revision.settings.proxy
     file = ConfigFile(proxy.config_file, proxy.state_dir)
     texts = [_text_or_none(file.read_good), _text_or_none(file.read)]
     departed = {
@@ -300,9 +298,9 @@ def _situation(
     left = status.get("plan", {}).get("left", []) if wanted == desired.structure else []
     return PlannerInput(
         desired=desired,
-        settings=blueprint.settings,
+        settings=revision.settings,
         running=running,
-        text=text_on_disk(texts, running, template_servers_of(desired, running, blueprint)),
+        text=text_on_disk(texts, running, template_servers_of(desired, running, revision)),
         seen=PlanningContext(_NOW, departed=departed),
         on_trial=running.structure != "" and not is_of_revision(desired.structure, running.structure),
         left=frozenset(Reason(ReasonKind(row["kind"]), row["detail"]) for row in left),
@@ -351,10 +349,10 @@ def _asked(loaded: Settings, members_file: str | None) -> tuple[Answer, ...]:
 
 
 def _members(
-    blueprint: ConfigRevision, file: str | None, answers: tuple[Answer, ...]
+    revision: ConfigRevision, file: str | None, answers: tuple[Answer, ...]
 ) -> tuple[Table, PolicyInput, Mapping[str, Any]]:
     """Return the members and the view of a file, or of the running daemon together with its status."""
-    template_servers, tracked = blueprint.template_servers, blueprint.tracked_services
+    template_servers, tracked = revision.template_servers, revision.tracked_services
     skipped: dict[str, str] = {}
     if file is None:
         answer, now = (wait() for wait in answers)
@@ -362,16 +360,16 @@ def _members(
         # A member that serves with an incomplete row (inherited, unseen, quarantined) is kept, as in the daemon.
         known = inherit({name for servers in lines.values() for name in servers}, _NOW)
         damped_until = {row["server"]: _NOW + row["for_s"] for row in now.get("damped", [])}
-        own = blueprint.listens_at(_addresses(now["agent"].get("address")))
-        records = records_in(answer, blueprint.settings.admin.listen, skipped.__setitem__)
+        own = revision.listens_at(_addresses(now["agent"].get("address")))
+        records = records_in(answer, revision.settings.admin.listen, skipped.__setitem__)
         _warn_of_left_out(each for each in skipped.items() if each[0] not in known.entries)
-        table = _table(known, records, blueprint.settings)
+        table = _table(known, records, revision.settings)
         overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
         return table, replace(view, template_servers=template_servers, tracked_services=tracked), now
     records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
     _warn_of_left_out(skipped.items())
-    table = _table(EMPTY, records, blueprint.settings)
+    table = _table(EMPTY, records, revision.settings)
     return table, replace(_view({}), template_servers=template_servers, tracked_services=tracked), {}
 
 
@@ -416,7 +414,7 @@ def _served_lines(answer: Mapping[str, Any]) -> ServersByBackend:
 
 
 def _view(lines: ServersByBackend) -> PolicyInput:
-    return PolicyInput(served=lines, answering={}, health_score=0, by_hand=_manual_states(lines))
+    return PolicyInput(served=lines, answering={}, health_score=0, overrides=_manual_states(lines))
 
 
 def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
@@ -429,13 +427,13 @@ def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
 
 
 def _decided(
-    blueprint: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
+    revision: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
 ) -> tuple[Backend, ...]:
-    settings = blueprint.settings
+    settings = revision.settings
     decision = decide(table, settings.services, view, settings.policy, _NOW)
     _warn_of_left_out(_left_out(table, decision, is_of_file=not status))
     before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
-    return paced(decision.backends, settings, blueprint.tracked_services, before)
+    return paced(decision.backends, settings, revision.tracked_services, before)
 
 
 def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator[tuple[str, str]]:
@@ -472,17 +470,17 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples."""
     renderer = Renderer(child)
     loaded = load_within(settings_file)
-    blueprint = asyncio.run(blueprint_of(loaded, settings_file, renderer))
+    revision = asyncio.run(revision_of(loaded, settings_file, renderer))
     certificate_of(loaded.admin)
     certificates = asyncio.run(Admission().checked(loaded))
     warnings = [*certificate_warnings(loaded, certificates)]
-    blueprint.check_rules()
-    check_against_daemon(blueprint)
-    warnings += (*ambiguous_ports(loaded.services), *ignored_settings(blueprint.template, loaded))
-    warnings += ignored_lines(blueprint.template)
+    revision.check_rules()
+    check_against_daemon(revision)
+    warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
+    warnings += ignored_lines(revision.template)
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
-    texts = [asyncio.run(renderer.desired(blueprint, backends)).text for backends in samples]
-    warnings += check_texts(loaded.proxy, texts, blueprint.template.source, certificates.copies)
+    texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]
+    warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
     if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
         warnings.append(
             f"{loaded.proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "
@@ -497,7 +495,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
     names = frozenset(service.name for service in loaded.services)
-    if why := asyncio.run(renderer.separated(blueprint, blueprint.variables(samples[1]), Loops(names))).obstacle:
+    if why := asyncio.run(renderer.separated(revision, revision.variables(samples[1]), Loops(names))).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0

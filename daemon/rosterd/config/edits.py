@@ -163,7 +163,7 @@ def _paths_of(file: Path) -> tuple[Path, Path]:
     return Path(os.path.realpath(file.parent)) / file.name, Path(os.path.realpath(file))
 
 
-KEPT = "the last known good settings and template stay in force"
+KEPT = "the last known good settings and template stay active"
 USED = "they are used as far as they go: there are no last good ones"
 """The effects that the log names for settings and a template with a mistake."""
 
@@ -415,7 +415,7 @@ class Edits:
                 "config.service_removed",
                 services=list(removed),
                 effect="requests for their hosts go to the first HTTP service, TCP ports are closed, "
-                "once the edit is in force",
+                "once the edit is applied",
             )
         self.rollout.propose(revision)
 

@@ -44,7 +44,7 @@ from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.config_text.lines import split_words
 from rosterd.proxy.config_text.parser import server_options
 from rosterd.settings import Settings
-from rosterd.system.event_loop import apart
+from rosterd.system.event_loop import in_thread
 
 DEADLINE_S = 30.0
 """For a process that hangs. The limit of CPU time is far lower."""
@@ -90,9 +90,9 @@ class Renderer:
 
     async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         number = sum(len(each.servers) for each in backends)
-        variables = await apart(number, partial(revision.variables, backends))
+        variables = await in_thread(number, partial(revision.variables, backends))
         (text,) = await self.texts(revision.template, [variables])
-        return await apart(number, partial(revision.desired, backends, text))
+        return await in_thread(number, partial(revision.desired, backends, text))
 
     async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
         (text,) = await self.texts(revision.template, [variables])
@@ -138,11 +138,11 @@ class Renderer:
         known, self._repeatable = self._repeatable, ()
         if loops is None or loops.changed is None:
             number = sum(len(service.servers) for each in variables for service in each.services)
-            return await apart(number, partial(_pickled, request))
+            return await in_thread(number, partial(_pickled, request))
         repeatable = template, variables[0], loops.nonempty
         if known and all(map(is_, known, repeatable)):  # a thousand services are not sent with each change
             request = (loops.changed,)
-        pickled = await apart(sum(len(each.servers) for each in loops.changed), partial(_pickled, request))
+        pickled = await in_thread(sum(len(each.servers) for each in loops.changed), partial(_pickled, request))
         self._repeatable = repeatable
         return pickled
 
@@ -270,13 +270,13 @@ class IncrementalRenderer:
         if number or frame is None:
             if frame is None:
                 variables, loops = (
-                    await apart(number, partial(revision.variables, backends)),
+                    await in_thread(number, partial(revision.variables, backends)),
                     Loops(_nonempty(backends)),
                 )
             else:
                 variables, loops = (
                     frame.variables,
-                    Loops(frame.nonempty, await apart(number, partial(frame.views, wanted))),
+                    Loops(frame.nonempty, await in_thread(number, partial(frame.views, wanted))),
                 )
             found = await self._renderer.separated(revision, variables, loops)
             lines = [f"{line}\n" for line in found.lines.split("\n")[:-1]]
@@ -285,7 +285,7 @@ class IncrementalRenderer:
             frame = frame or _Frame.of(revision, backends, found.frame)
         if frame is None:
             return None
-        return frame, await apart(number, partial(frame.desired, last, backends, changes, lines))
+        return frame, await in_thread(number, partial(frame.desired, last, backends, changes, lines))
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,7 +102,7 @@ async def _run(settings_file: Path | None, settings: Settings, process: _Process
         _lock(settings.proxy.state_dir, stack)
         deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
         stack.enter_context(watcher.watching(edits.note))
-        edits.look_again()  # the first turn reports a broken template, even if the last good one is used
+        edits.look_again()  # the first pass reports a broken template, even if the last good one is used
         _keep_pauses_short(process.selector, metrics, stack)
         _log_start(settings_file, settings)
         addresses = LocalAddresses(reconciler.agent_listener.addresses_read)

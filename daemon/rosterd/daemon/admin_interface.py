@@ -15,7 +15,7 @@ from rosterd.system.process import raise_limit
 log = structlog.get_logger(__name__)
 
 
-def admin_interface(admin: AdminSettings, insight: DataSources) -> contextlib.AbstractAsyncContextManager[None]:
+def admin_interface(admin: AdminSettings, sources: DataSources) -> contextlib.AbstractAsyncContextManager[None]:
     """Return the admin interface, with as many connections as the process's descriptors allow."""
     limits = limits_within(descriptors := raise_limit(WANTED_DESCRIPTORS))
     if limits.max_connections < MAX_CONNECTIONS:
@@ -25,4 +25,4 @@ def admin_interface(admin: AdminSettings, insight: DataSources) -> contextlib.Ab
             connections=limits.max_connections,
             effect="the admin interface accepts fewer connections; raise the limit (LimitNOFILE=, ulimit -n)",
         )
-    return serving(admin.listen, insight, limits, Access(admin.hosts, admin.socket_group, certificate_of(admin)))
+    return serving(admin.listen, sources, limits, Access(admin.hosts, admin.socket_group, certificate_of(admin)))

@@ -118,8 +118,8 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
             yield each.service, each.name
             if each.by:
                 yield each.service, each.by
-    yield from past.view.by_hand
-    yield from view.by_hand
+    yield from past.view.overrides
+    yield from view.overrides
 
 
 def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:

@@ -129,7 +129,7 @@ class PolicyInput:
       check has no result yet, is absent.
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
-    - `by_hand`: the state that an operator set for a (service, server) on HAProxy.
+    - `overrides`: the state that an operator set for a (service, server) on HAProxy.
     - `damped_until`: the members that flap, with the time at which their damping ends.
     - `strictly_damped_until`: those that are damped even if no other member would serve.
     - `own`: the endpoints on which the balancer itself listens.
@@ -146,7 +146,7 @@ class PolicyInput:
     answering: Mapping[ServerKey, bool]
     health_score: int
     agent_answers: bool = True
-    by_hand: Mapping[ServerKey, AdminState] = field(default_factory=dict)
+    overrides: Mapping[ServerKey, AdminState] = field(default_factory=dict)
     damped_until: Mapping[str, float] = field(default_factory=dict)
     strictly_damped_until: Mapping[str, float] = field(default_factory=dict)
     own: Own = Own()

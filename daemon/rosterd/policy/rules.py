@@ -51,7 +51,7 @@ def admitted(
             outside.append(each)
     keys = [(service, each.server.name) for each in inside if each.server.weight > 0]
     ends = view.damped_until
-    if not others.may_answer and not any(view.answering.get(key, True) and key not in view.by_hand for key in keys):
+    if not others.may_answer and not any(view.answering.get(key, True) and key not in view.overrides for key in keys):
         ends = {**view.damped_until, **view.strictly_damped_until}
         inside += (each for each in outside if each.server.name not in view.strictly_damped_until)
     lines = {each.server.name: each.server for each in inside}
@@ -362,7 +362,7 @@ class Minimum:
 
     def _is_automatic(self, candidate: Candidate) -> bool:
         """Return whether the server has no manual state."""
-        return (self.service, candidate.server.name) not in self.view.by_hand
+        return (self.service, candidate.server.name) not in self.view.overrides
 
     def _is_healthy(self, candidate: Candidate) -> bool:
         return self.view.answering.get((self.service, candidate.server.name)) is True
@@ -477,7 +477,7 @@ class Rules:
             servers = (_drain_as_maint(each) for each in servers)
         numbered = with_ids(servers, served, reserved, others, on_ring=service.sticky == "source")
         return ServiceDecision(
-            servers=tuple(_with_manual_states(name, numbered, view.by_hand)),
+            servers=tuple(_with_manual_states(name, numbered, view.overrides)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
@@ -489,9 +489,9 @@ def _drain_as_maint(server: Server) -> Server:
 
 
 def _with_manual_states(
-    service: str, servers: Iterable[Server], by_hand: Mapping[ServerKey, AdminState]
+    service: str, servers: Iterable[Server], overrides: Mapping[ServerKey, AdminState]
 ) -> Iterator[Server]:
     """Apply the states that an operator set on HAProxy; a state from the tags takes precedence."""
     for server in servers:
-        state = by_hand.get((service, server.name), AdminState.READY) if server.weight else server.state
+        state = overrides.get((service, server.name), AdminState.READY) if server.weight else server.state
         yield server if server.state is state else replace(server, state=state)

@@ -25,7 +25,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import Processes, by_master
 from rosterd.proxy.runtime_api.responses import last_line
 from rosterd.proxy.runtime_api.servers_state import parse_servers_state
-from rosterd.system.event_loop import apart
+from rosterd.system.event_loop import in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -53,7 +53,7 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
         if processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
             read = partial(_read, servers_state, text if is_read else None)
-            backends, down, new = await apart(max(servers_state.count("\n"), text.count("\n")), read)
+            backends, down, new = await in_thread(max(servers_state.count("\n"), text.count("\n")), read)
     except ProxyError as error:
         _log_loss(error)
     if not is_read:

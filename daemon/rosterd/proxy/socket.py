@@ -21,7 +21,7 @@ from rosterd.model import Action, Running
 from rosterd.proxy.runtime_api import worker as replies
 from rosterd.proxy.runtime_api.actions import Result, batch, lines_of, result_of, split_replies
 from rosterd.proxy.runtime_api.worker import PartialQuery
-from rosterd.system.event_loop import apart
+from rosterd.system.event_loop import in_thread
 
 MAX_ANSWER = 64 * 1024 * 1024
 """Bytes; the response to `show servers state` with 10,000 servers takes a fiftieth of it."""
@@ -191,4 +191,4 @@ async def observe(socket: HAProxySocket, request: str = replies.OBSERVE, some: P
 
 async def parsed(text: str) -> Running:
     """Parse the response to a full poll, in a thread if it is long. Raises `ProxyGarbled`."""
-    return await apart(text.count("\n"), partial(replies.parse_observation, text))
+    return await in_thread(text.count("\n"), partial(replies.parse_observation, text))

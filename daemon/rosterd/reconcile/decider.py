@@ -171,7 +171,7 @@ class Decider:
     async def decide(self, revision: ConfigRevision, now: float) -> Outcome:
         """Return the desired state by `revision`. Raises `TemplateError`."""
         last = self.outcome
-        if last is not None and last.blueprint != revision:
+        if last is not None and last.revision != revision:
             self._steps.note(len(last.table.entries))
         revision, view = await self._steps.run(partial(self._inputs, revision, now))
         table = self._membership.table
@@ -202,7 +202,7 @@ class Decider:
             answering=haproxy.answering,
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
-            by_hand=self.overrides,
+            overrides=self.overrides,
             damped_until=members.damped_until(limits, now),
             strictly_damped_until=members.strictly_damped_until(limits, now),
             own=revision.listens_at(self._own_addresses),
@@ -223,7 +223,7 @@ class Decider:
 
     def _note_outcome(self, outcome: Outcome, last: Outcome | None, now: float) -> None:
         """Update the static servers and the generation."""
-        desired, revision = outcome.desired, outcome.blueprint
+        desired, revision = outcome.desired, outcome.revision
         in_text = desired.contents.template_servers if desired.contents else ()
         self._membership.take_template_servers(self._template_server_keys().union(in_text))
         if last is None or desired is not last.desired:
@@ -238,7 +238,7 @@ class Decider:
 
     async def proven(self, outcome: Outcome, now: float) -> Outcome | None:
         """Return the desired state by the last good revision; None if its template fails with these members."""
-        if not self._rollout.is_on_trial(outcome.blueprint):
+        if not self._rollout.is_on_trial(outcome.revision):
             return outcome
         good = self._rollout.last_good_or_candidate.beside(self._membership.balancers, self.own_address)
         last = self._stand_in
@@ -296,7 +296,7 @@ class Decider:
             self._guard_overridden = decision.guard_overridden != ""
         self.decision = decision
         self.served = decision.lines
-        log_check_intervals(self._paced, outcome.desired.backends, outcome.blueprint.settings)
+        log_check_intervals(self._paced, outcome.desired.backends, outcome.revision.settings)
         self._paced = outcome.desired.backends
 
 

@@ -194,7 +194,7 @@ class ConfigDeployer:
             job.cancel()
             if self._rollout.last_good is None and not self._installer.has_good:
                 # No HAProxy has run anything yet, so passing `haproxy -c` is the best proof available.
-                self._rollout.prove(outcome.blueprint)
+                self._rollout.prove(outcome.revision)
 
     def keep_as_good(self, desired: Desired) -> None:
         """Save what HAProxy is seen to run as the last good configuration, once the file holds it."""
@@ -242,7 +242,7 @@ class ConfigDeployer:
         return True
 
     def _may_write(self, outcome: Outcome) -> bool:
-        can_start = self._rollout.is_fit(outcome.blueprint) and outcome.text != self._fatal_config
+        can_start = self._rollout.is_fit(outcome.revision) and outcome.text != self._fatal_config
         return can_start and self._clock() >= self._write.not_before
 
     def _skip_write(self, desired: Desired) -> None:
@@ -331,8 +331,8 @@ class ConfigDeployer:
         """Judge a reload by `mismatch`: how the new worker differs from what it should run, empty if it does not."""
         if mismatch:
             self._count_failed_reload(plan)
-            self._rollout.note_no_effect(outcome.blueprint)
-            self._reject(outcome.blueprint, ReloadFailed(f"HAProxy reloaded, but {mismatch}"), plan)
+            self._rollout.note_no_effect(outcome.revision)
+            self._reject(outcome.revision, ReloadFailed(f"HAProxy reloaded, but {mismatch}"), plan)
         else:
             self.reloads += 1
             self._rollout.note_effect()
@@ -360,7 +360,7 @@ class ConfigDeployer:
 
     async def validate(self, outcome: Outcome) -> bool:
         """Run `haproxy -c` once on a candidate, and reject it if that fails. Any other revision passes."""
-        revision = outcome.blueprint
+        revision = outcome.revision
         if self._rollout.is_on_trial(revision) and revision != self._validated:
             await self.wait_for_file()
             if await self._attempt(self._installer.check(outcome.text), outcome) is None:
@@ -392,7 +392,7 @@ class ConfigDeployer:
         if (config := self.config_on_disk()) is not None:
             error = await self._with_saved_copy(error, config)
         self._last_failure, self._fatal_config = error, config
-        _log_rejection(error, None, "the settings and template before it are in force again")
+        _log_rejection(error, None, "the previous settings and template are active again")
         self._rollout.withdraw(previous, error)
 
     # --- failures and retries --------------------------------------------------------------------------------------
@@ -424,7 +424,7 @@ class ConfigDeployer:
 
     async def _attempt(self, action: Awaitable[T], outcome: Outcome, plan: Reload | None = None) -> T | None:
         """Await a reload, or without a `plan` a file operation. On failure, handle it and return None."""
-        revision = outcome.blueprint
+        revision = outcome.revision
         try:
             result = await action
         except ReloadPostponed:
@@ -485,11 +485,11 @@ class ConfigDeployer:
 
     def _keep_off_disk(self, outcome: Outcome) -> None:
         self._fatal_config = outcome.text
-        self._rollout.note_unfit(outcome.blueprint)
+        self._rollout.note_unfit(outcome.revision)
 
     async def _explained(self, error: ProxyError, outcome: Outcome) -> str:
         """Return HAProxy's message with the lines that it refers to."""
-        message = explain(str(error), str(self._file.path), outcome.text, outcome.blueprint.template.source)
+        message = explain(str(error), str(self._file.path), outcome.text, outcome.revision.template.source)
         return await self._with_saved_copy(message, outcome.text)
 
     async def _with_saved_copy(self, message: str, config: str) -> str:

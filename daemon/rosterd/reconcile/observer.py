@@ -89,7 +89,7 @@ class AgentListener:
         if reachability.may_still_start(now):
             log.info("agent.waiting", error=str(error))
         else:
-            log.warning("agent.lost", error=str(error), effect="the last known members stay in force")
+            log.warning("agent.lost", error=str(error), effect="the last known members keep serving")
 
     def addresses_read(self, addresses: frozenset[Address]) -> None:
         """Take this machine's addresses: a member at one of them may claim a port that the balancer listens on."""
@@ -297,7 +297,7 @@ class Observer:
 
         In reload mode that is all of them, since a configuration file cannot express a drain.
         """
-        if outcome.blueprint.settings.proxy.apply_mode == "reload":
+        if outcome.revision.settings.proxy.apply_mode == "reload":
             self._haproxy.manual.restore_only(())
         elif self._haproxy.running is not None:
             self._haproxy.manual.restore_only(outcome.desired.keys)

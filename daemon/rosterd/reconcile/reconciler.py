@@ -169,7 +169,7 @@ class Reconciler:
         if outcome is None:
             self.deployer.cancel_reload()
             return
-        await self.certificates.prepare(outcome.blueprint.settings)
+        await self.certificates.prepare(outcome.revision.settings)
         proven = await self._commit(outcome, now)
         planned = await self._plan(outcome, proven, now)
         await self._apply(planned, outcome, proven)
@@ -384,7 +384,7 @@ class Reconciler:
         self.planner.expect_new_worker()
         detour = None
         if self.observer.silence.has_lost_socket:
-            detour = await self._deps.renderer.configuration(outcome.blueprint, outcome.aside())
+            detour = await self._deps.renderer.configuration(outcome.revision, outcome.aside())
         try:
             applied = await self.deployer.reload(outcome, plan, detour)
         except ReloadPostponed:
@@ -410,7 +410,7 @@ class Reconciler:
         if applied.last_state.backends is not None:
             with self._logging_overrides():
                 await self._steps.run(partial(self.observer.see_last, applied.last_state.backends), members)
-        await self.observer.wait_for_worker(pid, 2 * outcome.blueprint.settings.proxy.socket_timeout_s)
+        await self.observer.wait_for_worker(pid, 2 * outcome.revision.settings.proxy.socket_timeout_s)
         compare = partial(self.planner.note_reload, outcome.desired, pid, self.haproxy.running)
         return await self._steps.run(compare, members)
 
@@ -427,10 +427,10 @@ class Reconciler:
             log.info("daemon.ready", servers=self.decider.server_count, after_s=after_s)
 
     async def _prove(self, outcome: Outcome) -> None:
-        if outcome.blueprint != self.rollout.last_good:
-            self.deployer.promote(outcome.blueprint)
+        if outcome.revision != self.rollout.last_good:
+            self.deployer.promote(outcome.revision)
             self.decider.commit(outcome)
-        await self._deps.good_template.keep(outcome.blueprint.template)
+        await self._deps.good_template.keep(outcome.revision.template)
 
     # --- running and stopping --------------------------------------------------------------------------------------
 
@@ -462,7 +462,7 @@ class Reconciler:
             return self.seconds_to_next_pass()
         except Exception:
             log.exception("reconcile.failed", effect="the daemon reads again what HAProxy runs")
-            self._journal.metrics.turn_failed()
+            self._journal.metrics.pass_failed()
             self.observer.forget()
             self.deployer.on_bug()
             await asyncio.wait({stopped}, timeout=AFTER_BUG_S)
@@ -567,7 +567,7 @@ class Reconciler:
             agent_error=agent.reachability.error,
             proxy_since=haproxy.reachability.since,
             proxy_error=haproxy.reachability.error,
-            blueprint_error=self.rollout.error,
+            revision_error=self.rollout.error,
             action_error=deployer.error,
             config_file_pending=deployer.is_write_pending,
             departed=self.planner.transitions.departed,

@@ -39,7 +39,7 @@ class Report:
     when
     it has or has not. `desired`, `on_disk` and `runs` are the three generations that agree once all has
     converged.
-    `view` is the policy's input besides the table. `health` outlives reloads. `blueprint_error` says why the
+    `view` is the policy's input besides the table. `health` outlives reloads. `revision_error` says why the
     newest
     edit is not applied, `action_error` why the active revision is not. `time_of_day` is Unix time, for
     certificates.
@@ -72,7 +72,7 @@ class Report:
     agent_error: str
     proxy_since: float
     proxy_error: str
-    blueprint_error: str
+    revision_error: str
     action_error: str
     config_file_pending: bool
     departed: Mapping[ServerKey, float]

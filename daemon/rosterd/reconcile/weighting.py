@@ -189,7 +189,7 @@ class Weighting:
     def applied(self, outcome: Outcome, now: float, *, is_candidate: bool = False) -> Outcome:
         """Return the outcome with effective weights. The result for a candidate is not kept: it may be rejected."""
         desired, found = outcome.desired, dict[str, Weights]()
-        if outcome.blueprint.is_adjusted:
+        if outcome.revision.is_adjusted:
             found = {
                 facts.service.name: weigh(facts, self.weights.get(facts.service.name), now)
                 for facts in self._facts(outcome)
@@ -209,7 +209,7 @@ class Weighting:
     def _facts(self, outcome: Outcome) -> Iterator[Facts]:
         running, snapshot = self._haproxy.running, self._agent.snapshot
         tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
-        for service, backend in zip(outcome.blueprint.settings.services, outcome.desired.backends, strict=True):
+        for service, backend in zip(outcome.revision.settings.services, outcome.desired.backends, strict=True):
             if not service.is_adjusted:
                 continue
             last = self.weights.get(service.name)

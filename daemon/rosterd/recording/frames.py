@@ -101,7 +101,7 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "members": outcome.table.entries,
         "answering": view.answering,
         "answered": answered if isinstance(answered, Mapping) else {},
-        "by_hand": view.by_hand,
+        "by_hand": view.overrides,
         "damped": view.damped_until,
         "strictly_damped": view.strictly_damped_until,
         "tracked": view.tracked_services,
@@ -227,7 +227,7 @@ def inputs_of(state: State, now: float) -> Inputs:
         answering=dict(pairs("answering")),
         health_score=facts["health_score"],
         agent_answers=facts["agent_answers"],
-        by_hand={key: AdminState(value) for key, value in pairs("by_hand")},
+        overrides={key: AdminState(value) for key, value in pairs("by_hand")},
         damped_until=state.get("damped", {}),
         strictly_damped_until=state.get("strictly_damped", {}),
         own=Own(

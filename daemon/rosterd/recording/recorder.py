@@ -276,8 +276,8 @@ class FlightRecorder:
         if outcome is self._last:
             return
         self._last = outcome
-        if outcome.blueprint.settings is not self._settings[0]:
-            self._settings = outcome.blueprint.settings, json_of(outcome.blueprint.settings)
+        if outcome.revision.settings is not self._settings[0]:
+            self._settings = outcome.revision.settings, json_of(outcome.revision.settings)
         time = self._clock().isoformat(timespec="milliseconds")
         self._waiting.append(TimedDecision(outcome, self._settings[1], now, time))
         self._pending.set()

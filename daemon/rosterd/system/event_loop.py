@@ -78,7 +78,7 @@ MAX_AT_ONCE: Final = 200
 """Members or servers that a function may process in the event loop: a few milliseconds of work."""
 
 
-async def apart(number: int, function: Callable[[], T]) -> T:
+async def in_thread(number: int, function: Callable[[], T]) -> T:
     """Run a function that processes `number` members or servers; offload it to a thread if they are many.
 
     The function must not log, wait or use the event loop. It may read only immutable values, and may change only
@@ -104,7 +104,7 @@ async def in_slices(items: Iterable[T]) -> list[T]:
 
 
 class LongSteps:
-    """Offloads the steps of a reconcile pass to a thread after a large change; see `apart` for the rules.
+    """Offloads the steps of a reconcile pass to a thread after a large change; see `in_thread` for the rules.
 
     Most passes take milliseconds. At start-up, or when half of ten thousand members fail, one takes half a
     second, and the admin interface and the agent would have to wait.
@@ -120,7 +120,7 @@ class LongSteps:
 
     async def run(self, step: Callable[[], T], number: int = 0) -> T:
         """Run a step that processes the changed servers, and `number` others."""
-        return await apart(max(self._before, self._newest, number), step)
+        return await in_thread(max(self._before, self._newest, number), step)
 
 
 MAX_PAUSE_S = 0.01

@@ -175,7 +175,7 @@ class Metrics:
         """Count an established connection to the agent."""
         self._connections.inc()
 
-    def turn_failed(self) -> None:
+    def pass_failed(self) -> None:
         """Count a reconciliation that raised an unexpected error."""
         self._bugs.inc()
 

@@ -57,7 +57,7 @@ def report(*records: MemberRecord, view: PolicyInput = EMPTY, runs: Mapping[str,
 
 WEB = record("web-1")
 DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}
-MANUAL = PolicyInput(served={}, answering={}, health_score=0, by_hand={("nodes", "web-1"): AdminState.MAINT})
+MANUAL = PolicyInput(served={}, answering={}, health_score=0, overrides={("nodes", "web-1"): AdminState.MAINT})
 FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
 

@@ -114,7 +114,7 @@ def random_event(rng: Random) -> Event:
             agent_answers=[True, False],
             health_score=[0, 0, LIMITS.guard_health_score],
             guard_overridden=[True, False],
-            by_hand=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
+            overrides=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
             damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
             strictly_damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
         ),
@@ -234,7 +234,7 @@ def test_changes_beside_held_servers_need_no_complete_decision() -> None:
     """Among thousands of members, some always have failed, flap, or have invalid tags."""
     others = web(3, "failed"), web(4, weight="heavy"), record("local", "127.0.0.1")
     balancer = settled(*(web(number) for number in range(1, 5)))
-    view: dict[str, object] = {"damped_until": {"web-2": 99.0}, "by_hand": {("nodes", "web-2"): AdminState.DRAIN}}
+    view: dict[str, object] = {"damped_until": {"web-2": 99.0}, "overrides": {("nodes", "web-2"): AdminState.DRAIN}}
     balancer.step(web(1), web(2), *others, view=view)
     assert balancer.step(web(1, weight="7"), web(2), *others).held
     assert balancer.by_change == 2
@@ -270,7 +270,7 @@ def test_other_servers_of_the_template_need_a_complete_decision(view: str) -> No
 
 def test_manual_state_stays_when_the_tags_change() -> None:
     balancer = settled(web(1), web(2))
-    view: dict[str, object] = {"by_hand": {("nodes", "web-2"): AdminState.DRAIN}}
+    view: dict[str, object] = {"overrides": {("nodes", "web-2"): AdminState.DRAIN}}
     for _ in range(2):
         balancer.step(web(1), web(2), view=view)
     assert balancer.step(web(1), web(2, weight="7")).lines["nodes"]["web-2"].state is AdminState.DRAIN

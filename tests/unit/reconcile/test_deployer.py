@@ -49,7 +49,7 @@ def outcome(revision: ConfigRevision, members: int = 1) -> Outcome:
 
 
 GOOD, CANDIDATE, OTHER = (outcome(blueprint(SETTINGS, edit)) for edit in ("", "# edited\n", "# edited again\n"))
-GOOD_WITH_TWO, CANDIDATE_WITH_TWO = outcome(GOOD.blueprint, 2), outcome(CANDIDATE.blueprint, 2)
+GOOD_WITH_TWO, CANDIDATE_WITH_TWO = outcome(GOOD.revision, 2), outcome(CANDIDATE.revision, 2)
 
 
 class FailingMaster:
@@ -69,8 +69,8 @@ class Rig:
 
     def __init__(self, directory: Path) -> None:
         self.now = 100.0
-        self.rollout = Rollout(GOOD.blueprint, None)
-        self.rollout.prove(GOOD.blueprint)
+        self.rollout = Rollout(GOOD.revision, None)
+        self.rollout.prove(GOOD.revision)
         self.file, self.check = ConfigFile(directory / "haproxy.cfg", directory), ScriptedCheck()
         self.master = FailingMaster()
         self.deployer = ConfigDeployer(
@@ -107,7 +107,7 @@ def rig(tmp_path: Path) -> Rig:
 
 @pytest.fixture
 def on_trial(rig: Rig) -> Rig:
-    rig.rollout.propose(CANDIDATE.blueprint)
+    rig.rollout.propose(CANDIDATE.revision)
     return rig
 
 
@@ -154,7 +154,7 @@ async def test_candidate_that_haproxy_refuses_is_rejected(on_trial: Rig, error: 
     assert [(line["event"], line["reasons"]) for line in logs] == [
         ("config.candidate_rejected", ["template or settings"])
     ]
-    assert on_trial.rollout.in_force(on_trial.now) == GOOD.blueprint
+    assert on_trial.rollout.in_force(on_trial.now) == GOOD.revision
     assert str(error) in on_trial.rollout.error
     assert (on_trial.deployer.error, on_trial.deployer.due_at, on_trial.reload_delay_s()) == ("", None, 0.0)
 
@@ -166,14 +166,14 @@ async def test_candidate_whose_reload_failed_is_tried_again_later(on_trial: Rig,
     assert [(line["event"], line["kind"], line["retry_in_s"]) for line in logs] == [
         ("reload.failed", type(error).__name__, 2.0)
     ]
-    assert [on_trial.rollout.in_force(now) for now in (101.0, 102.0)] == [GOOD.blueprint, CANDIDATE.blueprint]
+    assert [on_trial.rollout.in_force(now) for now in (101.0, 102.0)] == [GOOD.revision, CANDIDATE.revision]
     assert (on_trial.deployer.error, on_trial.deployer.due_at, on_trial.reload_delay_s()) == ("", 102.0, 0.0)
 
 
 async def test_each_candidate_has_a_back_off_of_its_own(on_trial: Rig) -> None:
     for _ in range(3):
         await on_trial.fail_reload(CANDIDATE, UNPROVEN)
-    on_trial.rollout.propose(OTHER.blueprint)
+    on_trial.rollout.propose(OTHER.revision)
     on_trial.deployer.on_edit()
     await on_trial.fail_reload(OTHER, UNPROVEN)
     assert on_trial.rollout.retry_at == 102.0
@@ -241,20 +241,20 @@ async def test_silent_master_does_not_postpone_a_reload(rig: Rig) -> None:
 def test_reload_without_effect_fails_and_rejects_the_candidate(on_trial: Rig) -> None:
     deployer, error = on_trial.deployer, "HAProxy reloaded, but it still differs"
     deployer.finish_reload(CANDIDATE, RELOAD, "it still differs")
-    assert (on_trial.rollout.error, on_trial.rollout.in_force(on_trial.now)) == (error, GOOD.blueprint)
+    assert (on_trial.rollout.error, on_trial.rollout.in_force(on_trial.now)) == (error, GOOD.revision)
     assert (deployer.reloads, deployer.reloads_failed, deployer.last_reload.error) == (0, 1, error)
 
 
 def test_template_error_of_the_active_revision_is_logged_once_per_back_off(rig: Rig) -> None:
     with capture_logs() as logs:
         for rig.now in (100.0, 100.0, 101.0, 102.0):
-            rig.deployer.on_template_error(GOOD.blueprint, TemplateError("t.j2:1: 'nonsense' is undefined"))
+            rig.deployer.on_template_error(GOOD.revision, TemplateError("t.j2:1: 'nonsense' is undefined"))
     assert [line["event"] for line in logs] == ["reload.failed", "reload.failed"]
 
 
 def test_candidate_that_the_machine_could_not_render_is_shelved_and_not_rejected(on_trial: Rig) -> None:
-    on_trial.deployer.on_template_error(CANDIDATE.blueprint, RenderFailed("t.j2: was not rendered within 30 s"))
-    assert [on_trial.rollout.in_force(now) for now in (100.0, 102.0)] == [GOOD.blueprint, CANDIDATE.blueprint]
+    on_trial.deployer.on_template_error(CANDIDATE.revision, RenderFailed("t.j2: was not rendered within 30 s"))
+    assert [on_trial.rollout.in_force(now) for now in (100.0, 102.0)] == [GOOD.revision, CANDIDATE.revision]
 
 
 async def test_bug_delays_everything_but_the_last_write(rig: Rig) -> None:

@@ -303,7 +303,7 @@ async def test_edit_with_which_haproxy_ends_repeatedly_is_withdrawn(loop: Loop) 
     await loop.turns(3, step_s=1.0)
     assert loop.rollout.last_good == loop.blueprint
     assert loop.file.read_good() == before
-    assert "ended 2 times with this edit" in loop.report().blueprint_error
+    assert "ended 2 times with this edit" in loop.report().revision_error
 
 
 async def test_file_is_kept_up_to_date_while_haproxy_is_away(loop: Loop) -> None:
@@ -353,7 +353,7 @@ async def test_candidate_that_fails_with_the_present_members_is_rejected(loop: L
     (rejected,) = [line for line in logs if line["event"] == "config.candidate_rejected"]
     assert "'absent' is undefined" in rejected["error"]
     assert loop.rollout.in_force(loop.now) == loop.blueprint
-    assert "'absent' is undefined" in loop.report().blueprint_error
+    assert "'absent' is undefined" in loop.report().revision_error
 
 
 async def test_return_of_haproxy_ends_the_back_off(loop: Loop) -> None:

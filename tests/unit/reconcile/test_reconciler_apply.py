@@ -197,7 +197,7 @@ async def test_candidate_without_a_line_for_a_member_is_rejected(loop: Loop) -> 
     candidate = blueprint(SETTINGS, template=LEAVES_OUT_WEB_2)
     loop.rollout.propose(candidate)
     await loop.turns(1)
-    assert "the text has no line for nodes/web-2" in loop.report().blueprint_error
+    assert "the text has no line for nodes/web-2" in loop.report().revision_error
     assert loop.rollout.in_force(loop.now) == loop.blueprint
 
 

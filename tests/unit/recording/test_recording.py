@@ -64,7 +64,7 @@ async def frames(tmp_path: Path) -> Sequence[Frame]:
     encoder, found = FrameEncoder(), []
     for outcome, now in loop.decisions:
         time = (BEGIN + timedelta(seconds=now - 1000.0)).isoformat(timespec="milliseconds")
-        found.append(encoder.frame(TimedDecision(outcome, json_of(outcome.blueprint.settings), now, time)))
+        found.append(encoder.frame(TimedDecision(outcome, json_of(outcome.revision.settings), now, time)))
     assert len(found) > 4
     return found
 

@@ -136,7 +136,7 @@ class HealthRow:
     """The health of one server with a check of its own, from a row of `show servers state`.
 
     `address` and `host_name` are "-" if the server has none; `age_s` is the time since its health changed. `up` and
-    `stopping` are results of the checks: a stopping server (`disable-on-404`) gets only requests of known visitors.
+    `stopping` are results of the checks: a stopping server (`disable-on-404`) gets only requests of known clients.
     `out_by_agent` is the state that the server's agent has set, and `in_maintenance` is any other maintenance.
     `ignores_check` is true for a server whose check is off after it has failed, so that the server takes traffic.
     `has_agent` is true if the agent check is on: then `weight` is the agent's part of `initial_weight`.

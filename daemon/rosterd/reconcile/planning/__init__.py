@@ -1,1 +1,1 @@
-"""The plan of a turn, made by comparing desired with observed state. Pure: the `executor` carries it out."""
+"""The plan of a reconcile pass, made by comparing desired with observed state. Pure."""

@@ -23,7 +23,7 @@ _rest_of = attrgetter(
 @dataclass(frozen=True, slots=True)
 class Outcome:
     table: Table
-    blueprint: ConfigRevision
+    revision: ConfigRevision
     view: PolicyInput
     decision: Decision
     desired: Desired
@@ -37,17 +37,17 @@ class Outcome:
 
     def aside(self) -> Variables:
         """Return the variables for the same configuration with the runtime socket at a neighbouring path."""
-        settings = self.blueprint.settings
+        settings = self.revision.settings
         proxy = settings.proxy
         path = proxy.runtime_socket
         aside = proxy.model_copy(update={"runtime_socket": path.with_name(f"{path.name}.aside")})
-        backends, balancers = self.desired.backends, self.blueprint.balancers
+        backends, balancers = self.desired.backends, self.revision.balancers
         return variables(self.desired.structure, aside, settings.services, backends, balancers, settings.tls)
 
     def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
         """Decide incrementally; None if a full decision is needed."""
-        settings, past = self.blueprint.settings, Past(self.table, self.view, self.decision)
-        return decide_changes(past, table, self.blueprint.ports, view, settings.policy, now)
+        settings, past = self.revision.settings, Past(self.table, self.view, self.decision)
+        return decide_changes(past, table, self.revision.ports, view, settings.policy, now)
 
     def is_up_to_date(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> bool:
         """Return whether a new decision from these values would be the same."""
@@ -58,7 +58,7 @@ class Outcome:
             return False
         if not self._has_same_relevant_checks(view):
             return False
-        return (self.table, self.blueprint, _rest_of(self.view)) == (table, revision, _rest_of(view))
+        return (self.table, self.revision, _rest_of(self.view)) == (table, revision, _rest_of(view))
 
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed. Only kept servers' health can."""
@@ -82,9 +82,9 @@ def next_decision(
 ) -> tuple[Decision, Desired | None]:
     """Return the decision, and the last desired state if that still fits; otherwise it has to be rendered."""
     settings = revision.settings
-    last = last if last is not None and last.blueprint == revision else None
+    last = last if last is not None and last.revision == revision else None
     following = last.decision_after(table, view, now) if last is not None else None
     decision = following or decide(table, settings.services, view, settings.policy, now)
-    if last is None or last.blueprint.balancers != revision.balancers or last.decision.backends != decision.backends:
+    if last is None or last.revision.balancers != revision.balancers or last.decision.backends != decision.backends:
         return decision, None
     return decision, last.desired

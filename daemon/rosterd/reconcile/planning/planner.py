@@ -422,7 +422,7 @@ class Planner:
         return PlannerInput(
             desired=outcome.desired,
             running=worker.running,
-            settings=outcome.blueprint.settings,
+            settings=outcome.revision.settings,
             text=self._text,
             seen=PlanningContext(
                 now,
@@ -440,7 +440,7 @@ class Planner:
         )
 
     def _note_transitions(self, outcome: Outcome, running: Running | None, now: float) -> None:
-        if outcome.blueprint.settings.proxy.apply_mode == "reload":
+        if outcome.revision.settings.proxy.apply_mode == "reload":
             self.transitions.forget()
         elif running is not None:
             leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))

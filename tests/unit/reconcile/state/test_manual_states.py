@@ -45,7 +45,7 @@ def seen(*workers: Running) -> HAProxyState:
 
 def decided(manual: Mapping[tuple[str, str], AdminState], **tags: str) -> Server:
     """Return the server line of an alive member with these tags and these manual states."""
-    view = PolicyInput(served={}, answering={}, health_score=0, by_hand=manual)
+    view = PolicyInput(served={}, answering={}, health_score=0, overrides=manual)
     return decide(table_of(record("web-1", **tags)), [NODES], view, PolicySettings(), 0.0).lines["nodes"]["web-1"]
 
 
@@ -87,7 +87,7 @@ class TestEffect:
         served = inherited_lines(running, [NODES], {})
         members = Membership()
         members.inherit(["web-1"], 0.0)
-        view = PolicyInput(served=served, answering={}, health_score=0, by_hand=observed.manual.all)
+        view = PolicyInput(served=served, answering={}, health_score=0, overrides=observed.manual.all)
         server = decide(members.table, [NODES], view, PolicySettings(), 1.0).lines["nodes"]["web-1"]
         assert (server.state, server.weight) == (state, 9)
 
