@@ -146,7 +146,7 @@ async def test_client_with_the_agents_key_is_accepted(wire: Wire) -> None:
     ("wanted", "given", "error"),
     [
         ("right", "wrong", r"auth key \(serf\.auth_key, serf\.auth_key_file\) was refused"),
-        ("right", None, "wanted; set serf.auth_key_file"),
+        ("right", None, "required; set serf.auth_key_file"),
         (None, "any", r"auth key \(serf\.auth_key, serf\.auth_key_file\) was refused"),
     ],
 )

@@ -46,7 +46,7 @@ STOP_WITHIN_S = 30.0
 HAND_OVER = """
 import sys
 from pathlib import Path
-from rosterd.cli.address_handover import hand_over
+from rosterd.cli.shared_address import hand_over
 hand_over(Path(sys.argv[1]), Path(sys.argv[2]))
 """
 

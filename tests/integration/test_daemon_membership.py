@@ -275,7 +275,7 @@ def test_commands_agree_with_the_daemon(balancer: Balancer, web: WebNode) -> Non
     answer = json.loads(status)
     assert (answer["ready"], answer["pid"]) == (True, balancer.daemon.pid)
     assert [line.split()[0] for line in members_shown.splitlines() if web.name in line] == [web.name]
-    assert [line.split()[1] for line in status_shown.splitlines() if line.startswith(web.name)] == ["up"]
+    assert [line.split()[1] for line in status_shown.splitlines() if line.startswith(f"  {web.name}")] == ["up"]
 
     from_file = balancer.daemon.command("render", "--members", "-", stdin=members)
     assert from_file.returncode == 0

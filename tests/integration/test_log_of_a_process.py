@@ -15,8 +15,8 @@ SCRIPT = """
 import asyncio, logging, sys, time
 import structlog
 from rosterd.telemetry.logging import configure
-from rosterd.telemetry.stdlib_logs import StdlibLogs
-from rosterd.telemetry.log_writer import LogWriter
+from rosterd.telemetry.logging import StdlibLogs
+from rosterd.telemetry.logging import LogWriter
 
 seen = []
 

@@ -252,5 +252,5 @@ async def test_daemon_opens_the_relay_at_the_port_of_the_lab(balancer: Balancer)
     refused = await asyncio.to_thread(balancer.daemon.wait_event, "runtime_relay.refused", since, WITHIN_S)
     assert refused["line"] == "POST /;prompt; HTTP/1.1"
     assert not is_in_maintenance(balancer.haproxy)
-    assert "9999" not in balancer.haproxy.config.read_text(encoding="utf-8")
+    assert ":9999" not in balancer.haproxy.config.read_text(encoding="utf-8")
     assert b" web1 " in await response_to(balancer.address, 9999, b"show servers state\n")

@@ -95,8 +95,8 @@ def traceback_with_settings(key_file: Path) -> str:
 import sys, time
 import structlog
 from rosterd.telemetry import logging
-from rosterd.telemetry.stdlib_logs import StdlibLogs
-from rosterd.telemetry.log_writer import LogWriter
+from rosterd.telemetry.logging import StdlibLogs
+from rosterd.telemetry.logging import LogWriter
 from rosterd.settings import Settings
 writer = LogWriter(sys.stderr.fileno())
 same = lambda _logger, _method, event: event
