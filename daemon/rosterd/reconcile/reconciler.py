@@ -574,6 +574,7 @@ class Reconciler:
             penalties=self.membership.penalties,
             services=settings.services,
             http_bind=settings.client_binds,
+            tls=settings.tls,
             keeps_counters=settings.proxy.keep_counters,
             certificates=self.certificates.files,
             time_of_day=self.certificates.time_of_day(),

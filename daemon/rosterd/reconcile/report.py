@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from rosterd.certificates.changes import CertificateFile
 from rosterd.members.flap_damping import Penalties
@@ -13,7 +13,7 @@ from rosterd.model.fingerprint import Generation
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
-from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
 from rosterd.weights.effective import Weights
 
 
@@ -87,6 +87,7 @@ class Report:
     reloads: int
     reloads_failed: int
     last_reload: LastReload | None
+    tls: TlsSettings = field(default_factory=TlsSettings)
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""
