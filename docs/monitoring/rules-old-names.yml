@@ -26,4 +26,4 @@ groups:
         annotations:
           summary: 'a reconciliation raised an unexpected error'
           description: 'The loop continues. The log has a reconcile.failed with a traceback.'
-          runbook: docs/troubleshooting.md#the-loop-meets-a-bug
+          runbook: docs/troubleshooting.md#reconciliation-fails

@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: 'a reconciliation raised an unexpected error'
           description: 'The loop continues. The log has a reconcile.failed with a traceback.'
-          runbook: docs/troubleshooting.md#the-loop-meets-a-bug
+          runbook: docs/troubleshooting.md#reconciliation-fails
       - alert: RosterdLoopLags
         expr: >-
           increase(rosterd_loop_lag_seconds_count[10m])

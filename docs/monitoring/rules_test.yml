@@ -436,7 +436,7 @@ tests:
             exp_annotations:
               summary: 'a reconciliation raised an unexpected error'
               description: 'The loop continues. The log has a reconcile.failed with a traceback.'
-              runbook: 'docs/troubleshooting.md#the-loop-meets-a-bug'
+              runbook: 'docs/troubleshooting.md#reconciliation-fails'
   - interval: 1m
     input_series:
       - series: 'rosterd_loop_lag_seconds_count{instance="b1", job="rosterd"}'

@@ -131,7 +131,7 @@ def test_web_node_is_added_and_removed(served: Served) -> None:
         web.succeed(served.line)
         until(lambda: "web3" in answers(served.balancer), "answer of the new web node")
     with stopwatch("leave"):
-        web.succeed(shown("take-a-node-out-for-good", page=DEPLOYS))
+        web.succeed(shown("remove-a-node-permanently", page=DEPLOYS))
     assert answers(served.balancer) == {"web1", "web2"}
 
 

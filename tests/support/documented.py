@@ -110,7 +110,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
             "-keyout tls/site.key -out tls/site.crt"
         ),
         "sudo chown 900 tls/site.key",
-        "curl --retry 10 --retry-all-errors --insecure https://localhost/api/",
+        "curl --retry 10 --retry-all-errors --cacert tls/site.crt https://localhost/api/",
     ),
     "needs two container engines": (
         "docker network create --driver overlay --attachable rosterd",

@@ -38,7 +38,7 @@ _SENTENCES = {
     "zone.spilled_over": "{service} spills over from zone {zone}",
     "zone.recovered": "{service} is back in zone {zone}",
     "operator.acted": "{user} ran {act}",
-    "config.candidate_loaded": "{edited} edited",
+    "config.candidate_loaded": "{edited} changed",
     "config.candidate_rejected": "edit rejected",
     "config.candidate_accepted": "edit accepted",
     "config.service_removed": "service {services} removed",

@@ -19,6 +19,7 @@ from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
 from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, Server, Status
+from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
@@ -29,6 +30,13 @@ from rosterd.settings.values import as_clients_send
 from rosterd.weights.effective import Weights
 
 _START_AGENT = "start its Serf agent and join it to the cluster; for a labelled container, see the registrar's log"
+
+_OTHER_SETTINGS = {
+    CheckFailure.TLS: "services.server_tls or ",
+    CheckFailure.TLS_TIMEOUT: "services.server_tls or ",
+    CheckFailure.RESPONSE: "services.protocol, services.server_tls or ",
+}
+"""The settings besides `services.check` that cause a failure if they do not fit the server."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -233,7 +241,8 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.checked:
         return _fails("check", "waiting for its first health check", setting="services.check", service=service)
     if not seen.up:
-        remedy = f"{_check_target(report, service, seen)}if the server is healthy, change services.check"
+        others = _OTHER_SETTINGS.get(seen.check_failure, "")
+        remedy = f"{_check_target(report, service, seen)}if the server is healthy, change {others}services.check"
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _passes("check", "passing", setting="services.check", service=service)
 
@@ -273,7 +282,7 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
     entry = _find_member(report, name)
     if entry is None and any(service.name == name for service in report.services):
         return _service_explanation(report, name, what_if)
-    if entry is None and re.match(r"(?i)https?://|[\w.:-]*/", name):
+    if entry is None and _is_url(report, name):
         return _url_explanation(report, name, what_if)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
@@ -286,6 +295,12 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
         "reason": "" if gets_traffic and all(stage.holds for stage in stages) else _reason(stages),
         "stages": [_as_json(stage) for stage in stages],
     }
+
+
+def _is_url(report: Report, name: str) -> bool:
+    """A bare name counts only if `hosts` has it literally: one that matches a wildcard may be a missing member."""
+    hosts = {host.lower() for service in report.services for host in service.hosts}
+    return bool(re.match(r"(?i)https?://|[\w.:-]*/", name)) or name.lower().partition(":")[0] in hosts
 
 
 def _url_explanation(report: Report, url: str, what_if: str) -> schema.Explanation:
@@ -310,6 +325,9 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     except ValueError as error:
         yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
+    is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
+    if parts.scheme == "http" and report.tls.is_on and report.tls.redirect and not is_challenge:
+        yield _passes("redirect", "clients get 301 to HTTPS, where the next stages apply", setting="tls.redirect")
     if not (found := matching_routes(report.services, host, path)):
         yield _fails("route", "no route matches, so HAProxy responds with 404", remedy="add one to `hosts` or `paths`")
         return

@@ -79,6 +79,7 @@ def troubles_of(status: Json) -> tuple[Trouble, ...]:
 
 def _of_balancer(status: Json) -> Iterator[Trouble]:
     agent, proxy, overridden = status["agent"], status["haproxy"], status.get("guard_overridden")
+    rejected = status["blueprint"]["error"]
     is_connected = agent["reachable"] and proxy["reachable"]
     urgent = (
         (AGENT, not agent["reachable"] and f"unreachable, using the last known members: {agent['error']}"),
@@ -86,7 +87,7 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
         (NOT_READY, is_connected and not status["ready"] and "the initial configuration has not been applied yet"),
         (GUARD, status["guard"] and f"no failed member is removed: {status['guard']}"),
         (GUARD_OVERRIDDEN, overridden and f"failed members are removed although {overridden}"),
-        (EDIT_REJECTED, status["blueprint"]["error"]),
+        (EDIT_REJECTED, rejected and f"{rejected}; until this is corrected, no edit of settings or template applies"),
         (ACTION_FAILED, status["action_error"]),
         *((NOT_APPLIED, reason["detail"]) for reason in status["plan"].get("left", ())),
     )
@@ -195,12 +196,19 @@ def health_of(status: Json) -> Verdict:
     ):
         if names := [service["name"] for service in services if applies(service)]:
             return Verdict(one.format(names[0]) if len(names) == 1 else many.format(len(names)), mood)
+    if _lacks_certificate(status):
+        return Verdict("HTTPS has no valid certificate", Mood.WARN)
     states = sum(map(states_in, services), Counter())
     if states["unknown"] or not services:
         return Verdict("health checks pending" if services else "no services yet", Mood.WAITING)
     if states["down"]:
         return Verdict(f"{states['down']} of {counted(states.total(), 'server')} down", Mood.WARN)
     return Verdict("healthy", Mood.GOOD)
+
+
+def _lacks_certificate(status: Json) -> bool:
+    found = status.get("certificates") or {"total": 0, "files": ()}
+    return bool(0 < sum((row["expires_in_s"] or 0) <= 0 for row in found["files"]) == found["total"])
 
 
 def _is_in_panic(service: Json) -> bool:
@@ -262,7 +270,7 @@ REMEDIES: Mapping[str, Remedy] = {
     SPILLED: Remedy("a-zone-spills-over", _EXPLAIN),
     DAMPED: Remedy("a-server-is-damped", _EXPLAIN),
     QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
-    STRAY_STATE: Remedy("a-node-does-not-follow", _EXPLAIN),
+    STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),
     DOWN: Remedy("a-server-is-down", _EXPLAIN),
     KEPT: Remedy("a-server-is-kept", _EXPLAIN),
     MANUAL_STATE: Remedy("a-servers-state-was-set-manually", _EXPLAIN),

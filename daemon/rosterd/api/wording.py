@@ -359,7 +359,7 @@ def details_of(status: Json) -> Iterator[tuple[str, str]]:
         yield "HTTPS", certificates
     if status["traffic"]["error"]:
         yield "Statistics", f"unavailable: {status['traffic']['error']}"
-    yield "Serf agent", _connection(agent, f"health score {agent['health_score']}")
+    yield "Serf agent", _connection(agent, f"health score {agent['health_score']} (0 is best)")
     if unmatched := _unmatched(status):
         yield "Unmatched", f"members that match no service: {unmatched}"
     yield "rosterd", f"version {status['version']}, pid {status['pid']}, up {duration(status['uptime_s'])}"

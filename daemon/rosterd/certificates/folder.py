@@ -94,7 +94,10 @@ def certificate_in(content: bytes, key_file: bytes = b"", issuer_file: bytes = b
 def unreadable(error: Exception) -> str:
     reason = f"cannot be read: {getattr(error, 'strerror', None) or error}"
     if isinstance(error, PermissionError):
-        return f"{reason}: let rosterd's group read it, and enter the folders on its path and on that of a link"
+        return (
+            f"{reason}: rosterd runs as uid {os.geteuid()}, gid {os.getegid()}; use chown or chmod to give it "
+            "read access, also to the parent folders and a symlink's target"
+        )
     return reason
 
 

@@ -141,16 +141,17 @@ def server_table(
     *,
     is_wide: bool,
     max_name: int = sys.maxsize,
+    max_width: int = sys.maxsize,
     extra: tuple[Line, Line, Mapping[str, Line]] = ((), (), {}),
 ) -> Iterator[Line]:
     """Yield two header lines, the second with each figure's time window, and each service with its servers.
 
     `extra` are further columns for services only: their two header lines, and their cells by service. A server's
-    address and note take that room.
+    note takes that room, and its address as much of it as `max_width` requires.
     """
     header = ("SERVICE", "STATE", "SINCE", "WEIGHT", "FAILURES", "ACTIVE", "REQ/S")
     windows = ("  SERVER", "", "", "", wording.errors_window(status), "now", "1 s")
-    rows: list[tuple[Sequence[str], str, str, Line]] = [
+    rows: list[tuple[Sequence[str], str, str, Line | ServerLine]] = [
         (header, "dim", "dim", [*extra[0], ("ROUTE", "dim")]),
         (windows, "dim", "dim", [*extra[1], ("ADDRESS" if not extra[1] else "", "dim")]),
     ]
@@ -160,25 +161,28 @@ def server_table(
         rows.append((cells, "bold", STYLES[each.mood], rest))
         for one in each.servers:
             cells = f"  {one.name}", one.state, one.since, one.weight, one.errors, one.active, one.rate
-            rows.append((cells, "", STYLES[one.mood], [(escaped(_about(one, is_wide=is_wide)), "")]))
+            rows.append((cells, "", STYLES[one.mood], one))
     shown = [[escaped(cell) for cell in (cells if is_wide else (*cells[:2], *cells[5:]))] for cells, *_ in rows]
     widths = [max(map(width_of, column)) for column in zip(*shown, strict=True)]
+    used = min(widths[0], max_name) + sum(widths[1:]) + len(widths) + 2
+    longest = max((len(one.address) for each in services for one in each.servers), default=0)
+    indent = max(0, min(width_of(plain(extra[0])), max_width - used - longest))
     for (name, state, *figures), (_, name_style, style, rest_of_line) in zip(shown, rows, strict=True):
         numbers = "".join(f" {text:>{width}}" for text, width in zip(figures, widths[2:], strict=True))
         yield (
             (f"{fitted(name, min(widths[0], max_name))}  ", name_style),
             (fitted(state, widths[1]), style),
             (f"{numbers}  ", "dim" if style == "dim" else ""),
-            *rest_of_line,
+            *(_about(rest_of_line, indent, is_wide=is_wide) if isinstance(rest_of_line, ServerLine) else rest_of_line),
         )
 
 
-def _about(server: ServerLine, *, is_wide: bool) -> str:
-    """Return a server's address and note. A narrow terminal cuts the end, so there the note comes first."""
-    texts = (
-        (server.address, server.note) if is_wide else (server.note.replace("health check failed: ", ""), server.address)
-    )
-    return "  ".join(text for text in texts if text not in {"", server.name})
+def _about(server: ServerLine, indent: int, *, is_wide: bool) -> Line:
+    """Return a server's address, after `indent` columns, and its note. That comes first where the end may be cut."""
+    address = "" if server.address == server.name else server.address
+    note = server.note if is_wide else server.note.replace("health check failed: ", "")
+    first, second = (address, note) if is_wide and not indent else (note, address)
+    return [(escaped(f"{first and f'{first}  ':<{indent}}{second}".rstrip()), "")]
 
 
 def print_states(answer: Mapping[str, Any]) -> None:
@@ -210,10 +214,11 @@ def print_explanation(answer: Mapping[str, Any]) -> None:
     if reaches := answer.get("reaches"):
         reason = f"{'would reach' if what_if else 'reaches'} {' and '.join(reaches)}{by}{but}"
     _print_line(f"{name} {reason}")
+    width = max([8, *(len(row["stage"]) for row in answer["stages"])])
     for row in answer["stages"]:
         setting = f"  [{row['setting']}]" if row["setting"] else ""
         service = f"{row['service']}: " if row["service"] else ""
-        _print_line(f"  {'ok' if row['holds'] else 'NO':<3}{row['stage']:<10}{service}{row['text']}{setting}")
+        _print_line(f"  {'ok' if row['holds'] else 'NO':<3}{row['stage']:<{width}}  {service}{row['text']}{setting}")
 
 
 def print_replay(answer: Mapping[str, Any]) -> None:

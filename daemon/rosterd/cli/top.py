@@ -181,7 +181,8 @@ def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Li
     titles = [(f"{'5XX':>5} {'LATENCY':>8}  {'REQUESTS':<{bars}} ", "dim")]
     windows = [(f"{'1 min':>5} {'1024 req':>8}  5 min", "dim")]
     extra = titles, windows, cells
-    lines = list(server_table(status, services, is_wide=width >= WIDE, max_name=max(8, width // 4), extra=extra))
+    max_name = max(8, width // 4)
+    lines = list(server_table(status, services, is_wide=width >= WIDE, max_name=max_name, max_width=width, extra=extra))
     return [*lines, [(f"not shown: {left_out}", "dim")]] if left_out else lines
 
 

@@ -163,7 +163,7 @@ def _paths_of(file: Path) -> tuple[Path, Path]:
     return Path(os.path.realpath(file.parent)) / file.name, Path(os.path.realpath(file))
 
 
-KEPT = "the last known good settings and template stay active"
+KEPT = "the last known good settings and template stay active; no edit of either applies until this is corrected"
 USED = "they are used as far as they go: there are no last good ones"
 """The effects that the log names for settings and a template with a mistake."""
 

@@ -27,13 +27,20 @@ Location = tuple[int | str, ...]
 """The path of a key in pydantic's errors: `("services", 0, "check", "path")`."""
 
 _SECTION, _LIST = "Input should be a valid dictionary or instance of", "Input should be a valid tuple"
+_NUMBER_WANTED, _INTEGER_WANTED = "Input should be a valid number", "Input should be a valid integer"
 _EXTRA = "Extra inputs are not permitted"
 _WORDS: Final = {
     _EXTRA: "there is no such key",
     _LIST: 'it is a list, such as ["a", "b"]',
     "Input should be a valid dictionary": 'it is a table, such as { role = "backend" }',
+    "Input should be a valid boolean": "it is true or false",
+    _NUMBER_WANTED: "it is a number without a unit",
+    _INTEGER_WANTED: "it is a whole number without a unit",
 }
-"""Pydantic's messages, reworded in the terms of a settings file."""
+"""Pydantic's messages up to their first comma, reworded in the terms of a settings file."""
+
+_UNITS: Final = {"s": ": write seconds, such as 600 for 10 minutes", "percent": ": write 5 for 5%"}
+"""Remedies for a number, by the last word of its key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +63,9 @@ class Mistakes:
         elif key == "services" and text == _LIST:
             text = "it is a list of sections: write [[services]], in two brackets"
         else:
-            text = _WORDS.get(text, text)
+            is_number = text.startswith((_NUMBER_WANTED, _INTEGER_WANTED))
+            remedy = _UNITS.get(key.rpartition("_")[2], "") if is_number and not key.endswith("_per_s") else ""
+            text = _WORDS.get(text.partition(",")[0], text) + remedy
         places = ", ".join(self._places(location))
         return f"{key}{places and f' ({places})'}: {text}" if key else text
 

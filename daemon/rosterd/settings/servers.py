@@ -24,6 +24,12 @@ def _is_tcp(info: ValidationInfo) -> bool:
     return info.data.get("mode") == "tcp"
 
 
+def _known_protocol(protocol: object) -> object:
+    if protocol not in ("h1", "h2"):
+        raise ValueError('write "h1" for HTTP/1.1, or "h2" for HTTP/2 and gRPC')
+    return protocol
+
+
 def _fit_protocol(protocol: str, info: ValidationInfo) -> str:
     if protocol == "h2" and _is_tcp(info):
         raise ValueError("is for mode http, which balances each call: leave out mode and bind")
@@ -33,6 +39,7 @@ def _fit_protocol(protocol: str, info: ValidationInfo) -> str:
 ServerProtocol = Annotated[
     Literal["h1", "h2"],
     Field(description="HTTP version of the servers: HTTP/1.1, or HTTP/2 as for gRPC. Only with mode http"),
+    BeforeValidator(_known_protocol),
     AfterValidator(_fit_protocol),
 ]
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 
-from rosterd.api.problems import Trouble, troubles_of
+from rosterd.api.problems import Trouble, health_of, severity_of, troubles_of
 from rosterd.api.status import MAX_FILES, certificates_answer
 from rosterd.api.wording import details_of
 from rosterd.certificates.changes import CertificateFile
-from tests.page.scenes import quiet, service
+from rosterd.certificates.folder import unreadable
+from tests.page.scenes import quiet, server, service
 
 NOW = 1_800_000_000.0
 DAY = 86400.0
@@ -71,3 +74,15 @@ def test_rejected_file_is_urgent_if_clients_notice() -> None:
         Trouble("certificate", "b: has no key", urgent=True),
         Trouble("certificate", "a: is damaged; the one in use expires on 2027-03-16"),
     ]
+
+
+@pytest.mark.parametrize("bad", [CertificateFile("a", error="cannot be read"), good("a", -1)])
+def test_verdict_says_that_no_certificate_is_valid(bad):
+    status = {**quiet(service("nodes", server("web"))), "certificates": certificates_answer([bad], NOW)}
+    assert (health_of(status).text, severity_of(status)) == ("HTTPS has no valid certificate", 1)
+    status["certificates"] = certificates_answer([bad, good("b", 60)], NOW)
+    assert (health_of(status).text, severity_of(status)) == ("healthy", 1)
+
+
+def test_remedy_for_an_unreadable_file_has_the_ids_of_the_process():
+    assert f"uid {os.geteuid()}, gid {os.getegid()}" in unreadable(PermissionError(13, "Permission denied"))

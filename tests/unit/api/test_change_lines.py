@@ -21,7 +21,7 @@ MEMBER = {"member": "web3", "node": "web3"}
         ("server.down", {**WEB, "reason": "refused"}, "nodes/web3 went down: refused"),
         ("servers.up", {"service": "nodes", "servers_total": 9}, "9 servers of nodes came up"),
         ("members.changed", {"change": "left", "members_total": 30}, "30 members left"),
-        ("config.candidate_loaded", {"settings": ["a.b"], "template": True}, "a.b, template edited"),
+        ("config.candidate_loaded", {"settings": ["a.b"], "template": True}, "a.b, template changed"),
         ("proxy.reloaded", {"reasons": ["x", "y"]}, "HAProxy reloaded: x, y"),
         ("config.candidate_rejected", {"error": "line 2\nmore"}, "edit rejected: line 2"),
         ("service.down", {}, "service down"),

@@ -15,7 +15,7 @@ from rosterd.model import AdminState, MemberRecord, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput, decide
 from rosterd.reconcile.report import Report
-from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
 from rosterd.weights.effective import Facts, weigh
 from rosterd.weights.ejection import Ejection
 from tests.support.members import record, table_of
@@ -181,7 +181,7 @@ def test_hold_may_be_tried_with_another_length() -> None:
     ("what_if", "error"),
     [
         ("policy.hold=1", "policy.hold: there is no such key"),
-        ("policy.hold_s=long", "policy.hold_s: Input should be a valid number"),
+        ("policy.hold_s=long", "policy.hold_s: it is a number"),
         ("policy.hold_s", "'policy.hold_s': write policy.KEY=VALUE"),
         ("proxy.maxconn=1", "'proxy.maxconn=1': write policy.KEY=VALUE"),
     ],
@@ -311,3 +311,32 @@ def test_url_is_explained_by_its_route(url, reaches, words):
     answer = explanation(replace(report(WEB), services=services), url)
     assert (answer["reaches"], answer["gets_traffic"]) == (reaches, bool(reaches))
     assert any(words in stage["text"] for stage in answer["stages"])
+
+
+@pytest.mark.parametrize(
+    ("name", "redirect", "first"),
+    [
+        ("http://shop.test/api", True, "redirect"),
+        ("http://shop.test/api", False, "route"),
+        ("https://shop.test/api", True, "route"),
+        ("Shop.test", True, "route"),
+        ("web-9.shop.test", True, "gossip"),
+    ],
+)
+def test_first_stage_of_a_url_or_host(name, redirect, first):
+    services = (ServiceSettings(name="nodes", hosts=["shop.test", "*.shop.test"]),)
+    found = replace(report(WEB), services=services, tls=TlsSettings(certificates="/tls", redirect=redirect))
+    assert explanation(found, name)["stages"][0]["stage"] == first
+
+
+@pytest.mark.parametrize(
+    ("failure", "keys"),
+    [
+        (CheckFailure.TLS, {"server_tls"}),
+        (CheckFailure.RESPONSE, {"server_tls", "protocol"}),
+        (CheckFailure.STATUS, set()),
+    ],
+)
+def test_remedy_for_a_failed_check_names_the_settings_that_may_cause_it(failure, keys):
+    reason = explanation(report(WEB, runs={"web-1": {**DOWN, "check_failure": failure}}), "web-1")["reason"]
+    assert {key for key in ("server_tls", "protocol") if f"services.{key}" in reason} == keys

@@ -90,7 +90,11 @@ class TestTroubles:
             "action_error": "no reload\nsee the log",
         }
         assert troubles_of(status) == (
-            Trouble("edit rejected", "line 2 is wrong; it is: x", urgent=True),
+            Trouble(
+                "edit rejected",
+                "line 2 is wrong; it is: x; until this is corrected, no edit of settings or template applies",
+                urgent=True,
+            ),
             Trouble("apply failed", "no reload; see the log", urgent=True),
         )
 

@@ -9,6 +9,7 @@ import pytest
 from rosterd.cli.output import (
     event_line,
     print_check,
+    print_explanation,
     print_members,
     print_plan,
     print_states,
@@ -148,3 +149,13 @@ def test_event_is_printed_on_one_line() -> None:
     line = event_line({"event": BAD, "trace": BAD, "time": BAD, BAD: 1})
     assert line.isprintable()
     assert line.count(SHOWN) == 5
+
+
+def test_long_stage_name_widens_its_column(capsys):
+    stages = [
+        {"stage": name, "holds": True, "text": "x", "service": "", "setting": ""} for name in ("a", "shop-app-10")
+    ]
+    print_explanation(
+        {"node": "app", "name": None, "what_if": "", "reason": "", "gets_traffic": True, "stages": stages}
+    )
+    assert capsys.readouterr().out.splitlines()[1:] == ["  ok a            x", "  ok shop-app-10  x"]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -146,3 +147,9 @@ def test_two_combined_pages_have_each_server_once() -> None:
     lines = text(answer(with_others(unhealthy, healthy), ()), 80, 24).splitlines()
     assert [line.split()[0] for line in lines if line.startswith("  web-")] == ["web-1", "web-2", "web-3"]
     assert "not shown: 998 servers" in lines
+
+
+@pytest.mark.parametrize("width", [80, 120, 200])
+def test_address_is_whole_and_not_below_a_figure(width):
+    _, header, _, _, row = text(answer(quiet(service("nodes", server("shop-app-1"))), ()), width, 24).splitlines()
+    assert header.index("REQUESTS") <= row.index("10.0.0.1:3000") <= header.index("ROU")

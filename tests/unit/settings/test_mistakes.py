@@ -155,3 +155,18 @@ def test_error_for_keys_from_file_and_environment_names_both_sources(write: Writ
 def test_error_for_an_unknown_key_suggests_the_nearest_one(write: Write, text: str, nearest: str) -> None:
     (problem,) = messages_of(write(text))
     assert problem.endswith(f": there is no such key; did you mean {nearest}?")
+
+
+@pytest.mark.parametrize(
+    ("line", "remedy"),
+    [
+        ('canary_percent = "5%"', "write 5 for"),
+        ('server_timeout_s = "10m"', "write seconds"),
+        ('port = "http"', "whole number"),
+        ('strip_path = "maybe"', "true or false"),
+        ('protocol = "grpc"', '"h2"'),
+    ],
+)
+def test_value_of_the_wrong_kind_has_a_remedy(write, line, remedy):
+    (problem,) = problems_of(write(f'[[services]]\nname = "app"\n{line}'))
+    assert remedy in problem
