@@ -299,16 +299,39 @@ def test_sticky_clients(site, row, sticky):
 
 def test_drained_server_with_cookies_returns_only_after_a_check(site):
     balancer = site.start({"sticky": "cookie", "check": {"path": "/check"}})
-    broken, good = (site.join(site.web()) for _ in range(2))
+    broken = site.join(site.web())
+    browser = Browser(balancer)
+    assert browser() == broken.address
+    old_cookie = browser.cookie
+    good = site.join(site.web())
     site.set_state(broken, "drain")
     broken.server.break_checks()
     broken.agent.set_tags(state="ready")
 
     def has_failed_its_check():
-        assert Browser(balancer)() == good.address
+        browser.cookie = old_cookie
+        assert browser() == Browser(balancer)() == good.address
         return "503" in balancer.daemon.server(broken.name)["down_reason"]
 
     balancer.until(has_failed_its_check, "the check to fail")
+
+
+@pytest.mark.parametrize("reload", [False, True])
+def test_last_server_with_cookies_serves_until_a_drained_one_has_returned(site, row, reload):
+    balancer = site.start({"sticky": "cookie", "min_servers": 0, "check": {"interval_s": 6}})
+    returning, leaving = (site.join(site.web()) for _ in range(2))
+    site.set_state(returning, "drain")
+    if reload:
+        site.reload()
+    reloads, mark = site.reloads, balancer.daemon.mark()
+    with traffic([Browser(balancer), Browser(balancer)], [returning, leaving], row):
+        returning.agent.set_tags(state="ready")
+        balancer.daemon.wait_event("servers.changed", mark)
+        leaving.agent.set_tags(role="other")
+        balancer.until(lambda: balancer.running_names() == {returning.name}, "the other server to be removed")
+        assert Browser(balancer)() == returning.address
+    assert site.reloads == reloads
+    assert balancer.daemon.events("server.down", mark) == []
 
 
 def test_static_server_beside_members(site, row):

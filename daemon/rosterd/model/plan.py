@@ -97,7 +97,7 @@ class SetEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class SetState:
-    """With `awaits_check`, the server gets no requests until a health check passes."""
+    """With `awaits_check`, the server is down until `rise` health checks have passed."""
 
     service: str
     name: str

@@ -64,6 +64,8 @@ class RunningServer:
     `stopping` is true for a server that HAProxy gives no new requests until a check passes: one that has answered 404
     (`disable-on-404`), or a new one.
 
+    `rising` is true for a server that is down although its last check has not failed: `rise` checks bring it up.
+
     `disabled_in_file` is true for a server that is in maintenance since its worker's start, because its text says so.
 
     `check_failure` says why the last health check failed; empty if it passed, or that is not known. A server is up
@@ -89,6 +91,7 @@ class RunningServer:
     check_failure: CheckFailure = CheckFailure.NONE
     standby: bool = False
     """Its weight is 0 only while other servers take the traffic. The daemon sets this; HAProxy shows a drain."""
+    rising: bool = False
 
     @property
     def has_weight(self) -> bool:
@@ -99,6 +102,11 @@ class RunningServer:
     def is_untried(self) -> bool:
         """True for a new server that gets requests as soon as its first check has passed."""
         return self.stopping and not self.checked
+
+    @property
+    def may_return(self) -> bool:
+        """True if it is down for another reason than a failed check: it is rising, or in maintenance by a tag."""
+        return self.rising or (self.state is AdminState.MAINT and not self.has_weight)
 
     @property
     def serves(self) -> bool:

@@ -4,6 +4,7 @@ HAProxy's checks decide what is up. An outage needs events of its own, since no 
 
 - A server counts if it should get traffic: it is desired, has a weight, and is neither drained nor in maintenance.
 - A server without a check result keeps its last health, as all do after a reload. So does one in a panic mode trial.
+- A server that returns from maintenance as down has no health until its checks have brought it up, or one has failed.
 - A service is up if any server of its backend takes new requests, static servers included.
 - A service that was never up is down once no first check is pending and no healthy server waits for its weight.
 """
@@ -40,8 +41,7 @@ NO_SERVERS: Final[frozenset[str]] = frozenset()
 class DirtySet:
     """The servers that HAProxy may not run as desired, and the two sides that were compared.
 
-    The next comparison visits only these and the changed ones. Its result does not depend on which one came
-    before.
+    The next comparison visits only these and the changed ones. Its result does not depend on which one came before.
     """
 
     names: Mapping[str, frozenset[str]] = field(default_factory=dict)
@@ -153,6 +153,8 @@ class CheckDetails:
             return f"its agent says {server.out_by_agent.value}"
         if server.out_by_tracked is not AdminState.READY:
             return f"the server that it tracks is in {server.out_by_tracked.value}"
+        if server.rising and not failure:
+            return "waiting for its health checks to pass"
         if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
             return failure.value or "not by its check"
         if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
@@ -286,7 +288,7 @@ def _health(wanted: Server | None, running: RunningServer | None, last: Health |
         return None
     if running is None or not running.checked or (last is not None and last.is_up is running.up):
         return last
-    return Health(running.up, now)
+    return None if last is None and running.may_return else Health(running.up, now)
 
 
 def _of_service(
@@ -302,7 +304,7 @@ def _of_service(
 def _may_still_serve(wanted: Server, running: RunningServer | None) -> bool:
     if running is None or not running.checked:
         return True
-    return running.up and wanted.state is AdminState.READY and wanted.weight > 0
+    return (running.up or running.rising) and wanted.state is AdminState.READY and wanted.weight > 0
 
 
 MAX_ADDITIONS_ANEW = 5

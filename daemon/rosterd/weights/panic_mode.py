@@ -136,6 +136,8 @@ def _passes(name: str, checks: Checks, last: PanicMode, departures: Departures, 
     is_restarted = server.endpoint in departures and now < departures[server.endpoint] + RESTART_S
     if seen.is_untried or not (is_restarted or (checks.service, name) in checks.answered):
         return None
+    if seen.may_return and name not in last.results:
+        return None  # back from maintenance: it has not failed, and must not be forced up
     if not seen.checked:  # a new worker has no result for a moment
         return last.results.get(name, True)
     if seen.check_failure.is_unreachable and (entry is None or entry.status is not Status.ALIVE):

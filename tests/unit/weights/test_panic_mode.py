@@ -73,6 +73,11 @@ def test_checks_are_ignored_when_too_few_pass(failing: int, expected: str) -> No
     )
 
 
+@pytest.mark.parametrize("shown", [{"rising": True}, {"state": AdminState.MAINT, "weight": 0}])
+def test_server_that_returns_from_maintenance_is_not_forced(shown) -> None:
+    assert forced(checks(replace(seen("a", up=False), **shown))) == ""
+
+
 def test_server_that_accepts_no_connection_gets_no_traffic() -> None:
     assert forced(checks(seen("a", ERROR), seen("b", REFUSED), seen("c", ERROR))) == "ac"
 

@@ -98,7 +98,8 @@ def lines_of(action: Action) -> tuple[str, ...]:
     if isinstance(action, IgnoreChecks):
         return (_line("disable", "health", label), _line("set", "server", label, "health", "up"))
     if isinstance(action, SetState) and action.awaits_check:
-        return (_line(*_words(action, label)), _line("set", "server", label, "health", "stopping"))
+        # A server leaves maintenance as up. "stopping" would still admit the requests that have its cookie.
+        return (_line(*_words(action, label)), _line("set", "server", label, "health", "down"))
     if isinstance(action, EnableAgent):
         # HAProxy starts the agent of a server from the file in the state "up". HAProxy 2.6 starts the agent of an added
         # server in the state "down", which takes effect after the next maintenance.

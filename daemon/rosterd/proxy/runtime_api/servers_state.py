@@ -128,6 +128,7 @@ _CHECK_PASSED = 3
 # Values of srv_op_state with traffic: starting (slowstart) and running, but not stopped (0) or stopping (3).
 _UP_STATES = frozenset({1, 2})
 _UP_TEXTS = frozenset(map(str, _UP_STATES))
+_STOPPED = 0
 _STOPPING = 3
 
 
@@ -254,6 +255,8 @@ def _server(row: Mapping[str, str]) -> RunningServer:
     weight, initial_weight = _number(row["srv_uweight"]), _number(row["srv_iweight"])
     if agent is AgentCheck.ON and weight == 0 < initial_weight and out_by_agent is AdminState.READY:
         out_by_agent = AdminState.DRAIN  # the agent's answer is 0%, or a percentage that rounds to 0
+    failure = check_failure(_number(row["srv_check_status"]))
+    only_check_decides = bool(check_state & _CHECK_ENABLED) and agent is AgentCheck.NONE and state is AdminState.READY
     return RunningServer(
         name=row["srv_name"],
         id=_number(row["srv_id"]),
@@ -271,7 +274,8 @@ def _server(row: Mapping[str, str]) -> RunningServer:
         out_by_tracked=out_by_tracked,
         stopping=op_state == _STOPPING,
         disabled_in_file=state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
-        check_failure=check_failure(_number(row["srv_check_status"])),
+        check_failure=failure,
+        rising=op_state == _STOPPED and only_check_decides and not failure,
     )
 
 

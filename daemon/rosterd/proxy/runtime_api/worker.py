@@ -245,6 +245,7 @@ def _server(row: Mapping[str, str], before: RunningServer | None, *, has_no_chec
         checking=is_running and not is_checked,
         stopping=status == _STOPPING,
         check_failure=FAILURES_BY_NAME.get(result, CheckFailure.NONE),
+        rising=status == "DOWN" and result not in FAILURES_BY_NAME,
     )
     return before if before == server else server
 

@@ -12,6 +12,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
   the business of `policy`.
 - An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
   that, and enabled again with the server's weight.
+- With sticky cookies a drain is maintenance, in which no check runs. The server returns as down until checks pass.
 - In panic mode the checks of failing servers are disabled, and enabled again afterwards.
 """
 
@@ -123,7 +124,7 @@ class RuntimeStep:
         self.waits: list[Wait] = []
         self.reasons = list(reasons)
         self._added_again = Counter[str]()
-        self._is_other_text = bool(reasons)
+        self._config_differs = bool(reasons)
         self._desired = desired
         self._running = running
         self._context = context
@@ -140,7 +141,7 @@ class RuntimeStep:
         additions = []
         for backend in self._desired.backends:
             found = self._running.backends.get(backend.service, {})
-            if not found and self._is_other_text:
+            if not found and self._config_differs:
                 continue  # it may not even be there yet
             names = dirty.names[backend.service].union(forced.get(backend.service, ()))
             if not names:
@@ -198,7 +199,7 @@ class RuntimeStep:
             self._act(SetEndpoint(service, name, server.address, server.port))
         weight = found.weight
         state = state_in_haproxy(server)
-        if _is_of_another_line(server, found):
+        if _has_stale_initial_weight(server, found):
             detail = f"{service}/{name}: weight {found.initial_weight} to {server.weight}, on a line with agent-check"
             self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
             if found.agent is AgentCheck.ON:  # the agent check overrides any weight that we set
@@ -235,7 +236,9 @@ class RuntimeStep:
         name = server.name
         if (weight == 0 or found.is_untried) and _takes_traffic(server) and not found.checked:
             self.waits.append(Wait(service, name, FIRST_CHECK))
-            if self._is_put_off((service, name)) and self._may_add_again(service):
+            # Added again, it would admit its cookie before the check, and before HAProxy 2.8 need a reload.
+            is_back = found.rising and service in self._context.cookies
+            if not is_back and self._is_put_off((service, name)) and self._may_add_again(service):
                 self._take_out(service, name, weight)
                 self._act(RemoveServer(service, name))
                 return
@@ -246,7 +249,7 @@ class RuntimeStep:
         if found.agent is AgentCheck.OFF and _takes_traffic(server) and found.check_failure and not found.up:
             return  # enabling the agent check would mark a failed server up
         self._act(SetWeight(service, name, server.weight))
-        if found.agent is AgentCheck.OFF and weight == 0 and not _is_of_another_line(server, found):
+        if found.agent is AgentCheck.OFF and weight == 0 and not _has_stale_initial_weight(server, found):
             self._act(EnableAgent(service, name))
 
     def _disable_agent(self, service: str, found: RunningServer) -> None:
@@ -315,8 +318,7 @@ class RuntimeStep:
 def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
     """Return the servers that are to be taken out, but keep their traffic for now.
 
-    Without them no server would serve, and another one is about to: after its first check, in panic mode, or
-    because
+    Without them no server would serve, and another one is about to: after its checks, in panic mode, or because
     a reload adds a static server.
     """
     if any(
@@ -325,15 +327,19 @@ def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: b
         return frozenset()
     serving = frozenset(name for name, server in found.items() if _serves(server))
     wanted = {server.name for server in backend.servers if _takes_traffic(server)}
-    is_about_to = any(name not in found or not _is_in(found[name]) or found[name].is_untried for name in wanted)
+    is_about_to = any(name not in found or _is_about_to_serve(found[name]) for name in wanted)
     return serving if is_about_to or is_awaited else frozenset()
+
+
+def _is_about_to_serve(found: RunningServer) -> bool:
+    return not _is_in(found) or found.is_untried or found.rising
 
 
 def _takes_traffic(server: Server) -> bool:
     return server.weight > 0 and server.state is AdminState.READY
 
 
-def _is_of_another_line(server: Server, found: RunningServer) -> bool:
+def _has_stale_initial_weight(server: Server, found: RunningServer) -> bool:
     """True if the agent's percentages would refer to an initial weight other than the desired one."""
     return found.agent is not AgentCheck.NONE and server.weight not in (0, found.initial_weight)
 
@@ -351,8 +357,7 @@ def compare(
 ) -> Plan:
     """Return the next step toward the desired state; without a `context`, by reloads alone.
 
-    `text` are the reasons to reload besides servers; by default the config hashes are compared. Static servers
-    are
+    `text` are the reasons to reload besides servers; by default the config hashes are compared. Static servers are
     part of the configuration, and are not compared here.
     """
     found = structure_reasons(desired, running) if text is None else text

@@ -293,6 +293,21 @@ class TestServersState:
         with pytest.raises(ProxyGarbled, match=r"was cut short after ''$"):
             parse_servers_state("\n")
 
+    @pytest.mark.parametrize(
+        ("change", "rising"),
+        [
+            ({}, True),
+            ({"srv_check_status": "17"}, False),
+            ({"srv_op_state": "2"}, False),
+            ({"srv_admin_state": "1"}, False),
+            ({"srv_check_state": "2"}, False),
+            ({"srv_agent_state": "22"}, False),
+        ],
+    )
+    def test_server_is_rising_while_it_is_down_and_its_check_passes(self, change, rising) -> None:
+        row = {"srv_op_state": "0", "srv_check_state": "6", "srv_check_status": "15", "srv_check_result": "3"}
+        assert parse_servers_state(state_table(row | change))["0"]["0"].rising is rising
+
     @pytest.mark.parametrize(("op_state", "up"), [(0, False), (1, True), (2, True), (3, False)])
     def test_server_is_up_if_its_operational_state_takes_traffic(self, op_state: int, up: bool) -> None:  # noqa: FBT001  a table's column
         """Starting and running servers take traffic; stopped and stopping servers do not."""

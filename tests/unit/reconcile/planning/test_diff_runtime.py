@@ -34,6 +34,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import CheckFailure
+from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.planning.diff import (
     FIRST_CHECK,
     NEXT_STEP,
@@ -101,6 +102,36 @@ def test_plan_that_only_waits_does_not_act() -> None:
     plans = None, Nothing(), waiting, compare(desired(server(1)), running(), PlanningContext()), reload
     assert [acts(plan) for plan in plans] == [False, False, False, True, True]
     assert [is_settled(plan) for plan in plans if plan] == [True, False, False, False]
+
+
+# --- sticky cookies ---------------------------------------------------------------------------------------------
+
+COOKIES = PlanningContext(100.0, DRAIN_S, cookies={"nodes"})
+
+
+def test_drained_server_with_cookies_returns_as_down() -> None:
+    plan = compare(desired(server(1)), running(shown(server(1, 0, MAINT), up=False)), COOKIES)
+    assert [line for action in actions(plan) for line in lines_of(action)] == [
+        "set server nodes/web-1 state ready",
+        "set server nodes/web-1 health down",
+        "set server nodes/web-1 weight 100",
+    ]
+
+
+def test_last_server_stays_until_a_returning_one_is_up_or_has_failed() -> None:
+    def plan(**health: object) -> Plan:
+        return compare(desired(server(1)), running(shown(server(1), **health), shown(server(2))), COOKIES)
+
+    rising = plan(up=False, rising=True)
+    assert (actions(rising), waits(rising)) == ([], [("web-2", REPLACEMENT)])
+    taken_out = [SetWeight("nodes", "web-2", 0), SetState("nodes", "web-2", MAINT)]
+    assert actions(plan()) == actions(plan(up=False, check_failure=CheckFailure.REFUSED)) == taken_out
+
+
+def test_returning_server_that_was_never_checked_is_not_added_again() -> None:
+    late = replace(COOKIES, unchecked={("nodes", "web-1"): 0.0}, check_s=1.0)
+    plan = compare(desired(server(1)), running(shown(server(1), weight=0, up=False, checked=False, rising=True)), late)
+    assert (actions(plan), waits(plan)) == ([], [("web-1", FIRST_CHECK)])
 
 
 # --- joining ----------------------------------------------------------------------------------------------------

@@ -216,3 +216,11 @@ def test_service_goes_down_beside_others_that_stay_as_they_are() -> None:
     assert history.servers == {**left, ("shop", "b"): Health(is_up=False, since=15)}
     history.see(running(a=UP), backends[:1], 20)
     assert history.servers == left
+
+
+@pytest.mark.parametrize(("result", "logged"), [(UP, []), (DOWN, ["server.down"])])
+def test_server_that_returns_from_maintenance_is_down_only_once_a_check_fails(result, logged) -> None:
+    history, both = HealthHistory(), wanted("a", "b")
+    assert events(history, 10, both, a=replace(UP, up=False, weight=0, state=AdminState.MAINT), b=UP) == []
+    assert events(history, 11, both, a=replace(UP, up=False, rising=True), b=UP) == []
+    assert [line["event"] for line in events(history, 12, both, a=result, b=UP)] == logged
