@@ -384,7 +384,7 @@ class Reconciler:
         self.planner.expect_new_worker()
         detour = None
         if self.observer.silence.has_lost_socket:
-            detour = await self._deps.renderer.configuration(outcome.revision, outcome.aside())
+            detour = await self._deps.renderer.configuration(outcome.revision, outcome.detour_variables())
         try:
             applied = await self.deployer.reload(outcome, plan, detour)
         except ReloadPostponed:
@@ -410,7 +410,8 @@ class Reconciler:
         if applied.last_state.backends is not None:
             with self._logging_overrides():
                 await self._steps.run(partial(self.observer.see_last, applied.last_state.backends), members)
-        await self.observer.wait_for_worker(pid, 2 * outcome.revision.settings.proxy.socket_timeout_s)
+        with self._logging_overrides():
+            await self.observer.wait_for_worker(pid, 2 * outcome.revision.settings.proxy.socket_timeout_s)
         compare = partial(self.planner.note_reload, outcome.desired, pid, self.haproxy.running)
         return await self._steps.run(compare, members)
 

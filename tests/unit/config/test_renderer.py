@@ -135,7 +135,7 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     for request in (with_servers, Loops(nodes)), change, change:
         found = await renderer.separated(blueprint, *request)
         assert (found, found.lines) == (await in_process.separated(blueprint, *request), "server web-1\n")
-    aside = outcome.aside()
+    aside = outcome.detour_variables()
     assert await in_process.configuration(blueprint, aside) == await renderer.configuration(blueprint, aside)
 
 

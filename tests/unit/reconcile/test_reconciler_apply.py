@@ -219,6 +219,19 @@ async def test_manual_state_is_kept_after_a_reload(loop: Loop) -> None:
     assert running.backends["nodes"]["web-2"].state is AdminState.DRAIN
 
 
+async def test_manual_state_that_a_reload_ends_is_logged(tmp_path: Path) -> None:
+    by_reload = SETTINGS.model_copy(update={"proxy": SETTINGS.proxy.model_copy(update={"apply_mode": "reload"})})
+    async with loop_beside_haproxy(tmp_path, by_reload) as loop:
+        loop.members(*BOTH)
+        await loop.turns(4, step_s=1.0)
+        loop.haproxy.execute("set server nodes/web-2 state drain")
+        with capture_logs() as logs:
+            await loop.turns(1)
+            loop.members(*BOTH, record("web-3", "10.0.0.3"))
+            await loop.turns(6, step_s=1.0)
+        assert [line["server"] for line in named(logs, "server.manual_state_cleared")] == ["web-2"]
+
+
 async def test_daemon_that_starts_beside_a_running_haproxy_changes_nothing(loop: Loop) -> None:
     """It finds the text that HAProxy runs on disk by its digest."""
     after = Loop(loop.directory, loop.haproxy, loop.settings, loop.blueprint)

@@ -35,14 +35,17 @@ class Outcome:
     def with_desired(self, desired: Desired) -> Outcome:
         return self if desired is self.desired else replace(self, desired=desired)
 
-    def aside(self) -> Variables:
-        """Return the variables for the same configuration with the runtime socket at a neighbouring path."""
+    def detour_variables(self) -> Variables:
+        """Return the variables of the detour: the same configuration with the runtime socket at another path.
+
+        Reloading to it and back makes HAProxy recreate a socket whose file was deleted.
+        """
         settings = self.revision.settings
         proxy = settings.proxy
         path = proxy.runtime_socket
-        aside = proxy.model_copy(update={"runtime_socket": path.with_name(f"{path.name}.aside")})
+        moved = proxy.model_copy(update={"runtime_socket": path.with_name(f"{path.name}.aside")})
         backends, balancers = self.desired.backends, self.revision.balancers
-        return variables(self.desired.structure, aside, settings.services, backends, balancers, settings.tls)
+        return variables(self.desired.structure, moved, settings.services, backends, balancers, settings.tls)
 
     def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
         """Decide incrementally; None if a full decision is needed."""
