@@ -20,8 +20,7 @@ from rosterd.proxy.runtime_api.master import parse_messages
 def mirror_of(directory: Path) -> Iterator[Path]:
     """Yield a temporary directory of links, in which relative paths resolve as they do in `directory`.
 
-    `default-path config` resolves paths from the file's directory, where a mere check must not write. The
-    mirror's
+    `default-path config` resolves paths from the file's directory, where a mere check must not write. The mirror's
     parent links to the neighbours of `directory`. A directory that cannot be listed gets no links.
     """
     directory = directory.absolute()

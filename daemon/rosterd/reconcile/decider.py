@@ -57,7 +57,7 @@ class _ServedNames:
 
 
 class Decider:
-    def __init__(  # noqa: PLR0913  each is a part of the loop, or a way to it
+    def __init__(  # noqa: PLR0913  keyword-only dependencies
         self,
         *,
         agent: AgentState,
@@ -85,14 +85,15 @@ class Decider:
         self._steps = steps
         self._clock = clock
         self._failure: _Failure | None = None
-        self._stand_in: Outcome | None = None
+        self._last_good_outcome: Outcome | None = None
         """The outcome by the last good revision while a candidate is on trial."""
         self._guard_overridden = False
         self._desired_before: Desired | None = None
         self._history = EndpointHistory()
-        self._noted: ServersByBackend = self.served
+        self._served_in_history: ServersByBackend = self.served
+        """The value of `served` when `_history` was last updated."""
         self._override_is_decided = False
-        self._paced: tuple[Backend, ...] = ()
+        self._last_backends: tuple[Backend, ...] = ()
         """The backends of the last good outcome, for the factors of their check intervals."""
         membership.take_template_servers(self._template_server_keys())
 
@@ -109,7 +110,8 @@ class Decider:
     @property
     def check_interval_factors(self) -> Mapping[str, int]:
         """The factors of the services whose check intervals are longer than configured."""
-        return {each.service: each.check_interval_factor for each in self._paced if each.check_interval_factor > 1}
+        backends = self._last_backends
+        return {each.service: each.check_interval_factor for each in backends if each.check_interval_factor > 1}
 
     @property
     def _services(self) -> frozenset[str]:
@@ -148,7 +150,7 @@ class Decider:
         found = inherited_lines(running, services.values(), self._all_template_servers())
         both = {name: {**lines, **self.served.get(name, {})} for name, lines in found.items()}
         merged = {**self.served, **both}
-        if merged != self.served:  # the next decision follows from the last one while its lines are the same object
+        if merged != self.served:  # a new object, even an equal one, would rule out an incremental decision
             self.served = merged
         names = _names(found)
         self._membership.inherit(names, now)
@@ -156,7 +158,7 @@ class Decider:
 
     def inherit_check_intervals(self, text: str | None) -> None:
         """Start with the check intervals of the file, so that a restart causes no reload."""
-        self._paced = factors_in(text or "")
+        self._last_backends = factors_in(text or "")
 
     async def take_members(self, now: float) -> tuple[Change, ...]:
         """Update the member table from the agent's newest reply; returns the changes."""
@@ -208,7 +210,7 @@ class Decider:
             own=revision.listens_at(self._own_addresses),
             template_servers=revision.template_servers,
             tracked_services=revision.tracked_services,
-            guard_overridden=self._override_is_decided,  # another may come while this runs in a thread
+            guard_overridden=self._override_is_decided,  # a copy: an operator may override meanwhile
             history=self._history.uses,
             answered=haproxy.answered,
         )
@@ -231,31 +233,31 @@ class Decider:
             self._desired_before = desired
 
     def _note_history(self, now: float) -> None:
-        if self.served is not self._noted:
+        if self.served is not self._served_in_history:
             max_hold_s = self._rollout.last_good_or_candidate.settings.policy.max_hold_s
-            self._history = self._history.after(self._noted, self.served, max_hold_s, now)
-            self._noted = self.served
+            self._history = self._history.after(self._served_in_history, self.served, max_hold_s, now)
+            self._served_in_history = self.served
 
     async def proven(self, outcome: Outcome, now: float) -> Outcome | None:
         """Return the desired state by the last good revision; None if its template fails with these members."""
         if not self._rollout.is_on_trial(outcome.revision):
             return outcome
         good = self._rollout.last_good_or_candidate.beside(self._membership.balancers, self.own_address)
-        last = self._stand_in
+        last = self._last_good_outcome
         own = good.listens_at(self._own_addresses)
         own_servers, tracked = good.template_servers, good.tracked_services
         view = replace(outcome.view, own=own, template_servers=own_servers, tracked_services=tracked)
         if last is not None and last.is_up_to_date(outcome.table, good, view, now):
             return last
         try:
-            self._stand_in = await self._outcome(outcome.table, good, view, now, last)
+            self._last_good_outcome = await self._outcome(outcome.table, good, view, now, last)
         except TemplateError:
-            self._stand_in = None
-        return self._stand_in
+            self._last_good_outcome = None
+        return self._last_good_outcome
 
     async def _desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""
-        backends = paced(backends, revision.settings, revision.tracked_services, self._paced)
+        backends = paced(backends, revision.settings, revision.tracked_services, self._last_backends)
         last = self._failure
         if last is not None and last.is_of(revision, backends) and self._clock() < last.at + FAILS_FOR_S:
             raise type(last.error)(str(last.error))
@@ -292,12 +294,12 @@ class Decider:
             return
         log_decision(self.decision, decision, self._kept_for_s if not decision.guard else lambda _: None)
         log_stray_states(self.decision, decision, outcome.table)
-        if self._override_is_decided:  # one that has come since, while the text was rendered, counts the next time
+        if self._override_is_decided:  # a guard override that arrived during rendering is kept for the next decision
             self._guard_overridden = decision.guard_overridden != ""
         self.decision = decision
         self.served = decision.lines
-        log_check_intervals(self._paced, outcome.desired.backends, outcome.revision.settings)
-        self._paced = outcome.desired.backends
+        log_check_intervals(self._last_backends, outcome.desired.backends, outcome.revision.settings)
+        self._last_backends = outcome.desired.backends
 
 
 def _names(lines: ServersByBackend) -> frozenset[str]:

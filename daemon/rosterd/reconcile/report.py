@@ -35,14 +35,10 @@ class LastReload:
 class Report:
     """The state of the loop at `now`. Times are monotonic seconds, and None means not known yet.
 
-    `agent_error` and `proxy_error` are empty while that side responds; `agent_since` and `proxy_since` say since
-    when
-    it has or has not. `desired`, `on_disk` and `runs` are the three generations that agree once all has
-    converged.
-    `view` is the policy's input besides the table. `health` outlives reloads. `revision_error` says why the
-    newest
-    edit is not applied, `action_error` why the active revision is not. `time_of_day` is Unix time, for
-    certificates.
+    `agent_error` and `proxy_error` are empty while that side responds; `agent_since` and `proxy_since` say since when
+    it has or has not. `desired`, `on_disk` and `runs` are the three generations that agree once all has converged.
+    `view` is the policy's input besides the table. `health` outlives reloads. `revision_error` says why the newest edit
+    is not applied, `action_error` why the active revision is not. `time_of_day` is Unix time, for certificates.
     """
 
     version: str

@@ -81,11 +81,9 @@ class AgentState:
 class ManualStates:
     """The manual overrides: drain and maintenance states that an operator has set on HAProxy.
 
-    An override is restored on a new worker until it is seen there or the server is no longer desired, so neither
-    a
-    reload nor a crash clears it. A server that a new worker has in maintenance only because its file says
-    `disabled`
-    (a `default-server disabled`, or an outdated file) is not an override.
+    An override is restored on a new worker until it is seen there or the server is no longer desired, so neither a
+    reload nor a crash clears it. A server that a new worker has in maintenance only because its file says `disabled` (a
+    `default-server disabled`, or an outdated file) is not an override.
     """
 
     def __init__(self) -> None:
@@ -433,8 +431,7 @@ _SOCKET_LOST: Final = "HAProxy runs, but there is nothing at proxy.runtime_socke
 class Silence:
     """A period in which HAProxy's master responds and its worker does not.
 
-    `reason` says why only a reload can end it: HAProxy listens elsewhere, or the worker hangs or is gone. It is
-    empty
+    `reason` says why only a reload can end it: HAProxy listens elsewhere, or the worker hangs or is gone. It is empty
     at first, since a HAProxy that has just started needs a moment.
     """
 

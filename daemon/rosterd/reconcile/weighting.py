@@ -53,8 +53,7 @@ _MAX_ANSWER: Final = 16384
 class LoneServers:
     """Checks each server that is the only one of a service in panic mode. `changed` wakes the loop.
 
-    HAProxy cannot try such a check: a failure would leave the service without a server. So the daemon makes the
-    same
+    HAProxy cannot try such a check: a failure would leave the service without a server. So the daemon makes the same
     request itself, and enables HAProxy's check again once that succeeds.
     """
 

@@ -60,8 +60,7 @@ from rosterd.settings import Settings
 CHECK_LATE_S = 0.005
 """How long after `health_check_spread_s` a first check that has not begun counts as skipped.
 
-In a large backend that is common: each command for a new server searches HAProxy's list of servers, so the check
-can
+In a large backend that is common: each command for a new server searches HAProxy's list of servers, so the check can
 fall due before the command that enables it.
 """
 
@@ -90,8 +89,7 @@ class PlannerInput:
 class Planned:
     """A plan, which is None while it is unknown what HAProxy runs.
 
-    `left` are differences that the plan does not remove, and `futile` those of them that survived a reload.
-    `lines` is
+    `left` are differences that the plan does not remove, and `futile` those of them that survived a reload. `lines` is
     the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
     """
 
@@ -328,8 +326,7 @@ MAX_DIFFERENCES_SHOWN = 3
 class WorkerState:
     """HAProxy's worker at the time of a plan.
 
-    `by_reload` says that the runtime API has failed too often. `silence` and `certificate` are reasons why only a
-    new
+    `by_reload` says that the runtime API has failed too often. `silence` and `certificate` are reasons why only a new
     worker will respond, or have a certificate; both are usually empty.
     """
 

@@ -123,8 +123,7 @@ def _has_services_of(running: Running, contents: ParsedConfig) -> bool:
 def template_servers_of(desired: Desired, running: Running, *revisions: ConfigRevision) -> TemplateServers:
     """Return the static servers by these revisions or in the desired configuration.
 
-    HAProxy may still run a service that no revision has. A section that is not a service is left out: all of its
-    lines
+    HAProxy may still run a service that no revision has. A section that is not a service is left out: all of its lines
     belong to the template.
     """
     sections = section_names(desired.contents) if desired.contents else frozenset[str]()
