@@ -1,8 +1,7 @@
 """`/v1/balancers`: what each balancer serves, and how they differ.
 
 Balancers that see the same members have the same servers once gossip has converged. A lasting difference has
-another
-cause: a network partition, other settings or another template, or a manual override.
+another cause: a network partition, other settings or another template, or a manual override.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Members and servers indexed by state, and pagination over these indexes.
 
 Rows are ordered by name and a page starts after a name, so a row that stays is on exactly one page, whichever
-others
-come and go between two requests.
+others come and go between two requests.
 """
 
 from __future__ import annotations

@@ -160,10 +160,9 @@ class Probation:
     """Watches whether HAProxy stays alive with the last edit; `replaced` is the revision before it, or None.
 
     A reload only proves that HAProxy starts. A Lua script or the first request may still crash it, and its
-    supervisor
-    then restarts it from the same file forever. `MAX_SHORT_LIVES` exits, each within `MIN_LIFE_S` of a start,
-    withdraw
-    the edit; one proves nothing, since an operator may restart HAProxy. A longer run ends the probation.
+    supervisor then restarts it from the same file forever. `MAX_SHORT_LIVES` exits, each within `MIN_LIFE_S` of a
+    start, withdraw the edit; one proves nothing, since an operator may restart HAProxy. A longer run ends the
+    probation.
     """
 
     replaced: ConfigRevision | None = None
