@@ -159,7 +159,7 @@ class LastRelease(Rosterd):
     """The last release with its own template, installed from the git history."""
 
     name = SECOND
-    only_in = frozenset({"churn", "scale", "services"})
+    only_in = frozenset({"scale", "services"})
 
     @classmethod
     @override

@@ -90,7 +90,7 @@ def _steady_changes(place: Place) -> Figures:
 
 
 def _in_slow_start(bench: Bench, release: Release, members: int) -> Figures:
-    """Change weights while all other servers are in slow start."""
+    """Set weights to 0, which slow start does not scale, while all other servers are in slow start."""
     directory = bench.folder()
     directory.mkdir()
     with played_cluster(directory, 10, release=release) as cluster:
@@ -101,7 +101,7 @@ def _in_slow_start(bench: Bench, release: Release, members: int) -> Figures:
         cluster.agent.join(*nodes)
         until_all_serve(place, nodes)
         idle_share, _ = idle(place)
-        return place.one_by_one("slow_start", cluster.addresses, place.change_weight, idle_share)
+        return place.one_by_one("slow_start", cluster.addresses, partial(place.change_weight, weight=0), idle_share)
 
 
 def _of_size(bench: Bench, release: Release, members: int) -> Figures:
