@@ -1,6 +1,6 @@
 """throughput: requests a second through one core, with the shipped configuration, a minimal HAProxy and Traefik.
 
-The proxy has the first core; wrk and the nginx behind the proxy share the others. The proxies take turns, five times,
+The proxy has the first core; wrk and the nginx behind the proxy share the others. The proxies take turns, 11 times,
 so that a slow phase of the machine affects all of them. `_rps` is the median rate. `_cpu_us` is the proxy's CPU time
 for a request, which does not depend on whether wrk and nginx keep up.
 """
@@ -146,7 +146,7 @@ def run(bench: Bench, _contender_type: type[Contender]) -> Results:
         _start(stack, servers[0], WEB_PORT, *_OTHER_CORES, found("nginx"), "-p", directory, "-c", "nginx.conf")
         proxies = {name: start(bench, stack, servers) for name, start in starts.items()}
         rounds = [
-            {name: _load(proxy, bench.of(4, 1)) for name, proxy in proxies.items()} for _ in range(bench.of(5, 1))
+            {name: _load(proxy, bench.of(2, 1)) for name, proxy in proxies.items()} for _ in range(bench.of(11, 1))
         ]
     figures: Figures = {}
     for name in proxies:
