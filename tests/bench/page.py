@@ -76,10 +76,14 @@ def section() -> str:
         f"One run of `make bench` at commit {about['run'].get('commit')}, on {machine['cores']} cores of an "
         f"{machine.get('cpu')} with {machine.get('memory_gb')} GB: {versions}."
     )
+    if "commit" not in about["run"]:
+        run = f"**These figures are of earlier releases**, from several runs with longer scenarios: {versions}."
     lines = ["", run, ""]
     for title, rows in TABLES.items():
         lines += [f"### {title}", "", *_comparison(report, rows)]
-    return "\n".join([*lines, "### Throughput", "", *_throughput(report), ""])
+    if "throughput" in report:
+        lines += ["### Throughput", "", *_throughput(report)]
+    return "\n".join([*lines, ""])
 
 
 def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterator[str]:
