@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 
 import structlog
 
+from rosterd.weights.panic_mode import TRIED_EVERY
 from tests.simulation.laws import LawBroken
 from tests.simulation.world import World
 
@@ -28,6 +29,9 @@ MAX_OTHER_LINES = 12
 
 MAX_CHANGES_A_SECOND = 1.0
 """The additional commands a second in panic mode, in which single checks are tried."""
+
+CHANGES_OF_A_STANDBY = 2
+"""In a trial of the last active server's check, each server on standby gets a weight, and loses it afterwards."""
 
 HOUR_S = 3600.0
 
@@ -52,6 +56,11 @@ class Work:
         for balancer in world.balancers:
             is_panic = any(service.panic_ratio for service in balancer.loop.settings.services)
             allowed = servers * MAX_CHANGES_OF_A_SERVER + is_panic * seconds * MAX_CHANGES_A_SECOND
+            for each in balancer.loop.reconciler.weighting.weights.values():
+                if each.panic_mode.is_on:
+                    trials = seconds / (TRIED_EVERY * each.panic_mode.checks.tried_for_s)
+                    standby = sum(map(each.is_on_standby, each.backend.by_name))
+                    allowed += trials * standby * CHANGES_OF_A_STANDBY
             if changes[balancer.name] > allowed:
                 raise LawBroken(f"{balancer.name}: {changes[balancer.name]} commands in {seconds:g} s")
         if len(lines) > len(world.balancers) * (servers * MAX_LINES_OF_A_SERVER + MAX_OTHER_LINES):

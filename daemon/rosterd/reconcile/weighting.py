@@ -255,13 +255,8 @@ class Weighting:
                     yield EnableChecks(service, server.name)
 
     def are_trials(self, actions: Iterable[Action]) -> bool:
-        """True if the actions only toggle checks in services that are in panic mode."""
-        return all(
-            isinstance(action, EnableChecks | IgnoreChecks)
-            and action.service in self.weights
-            and self.weights[action.service].panic_mode.is_on
-            for action in actions
-        )
+        """True if the actions only toggle checks, and the standby servers behind them, in services in panic mode."""
+        return all(_is_trial(action, self.weights.get(action.service)) for action in actions)
 
     def log_changes(self) -> None:
         logged, self._logged = self._logged, self.weights
@@ -270,6 +265,14 @@ class Weighting:
             _log_zone(service, before.zone if before else None, after.zone if after else None)
             _log_panic_mode(service, *(each.panic_mode if each else PanicMode() for each in (before, after)))
             _log_ejections(service, before.ejected if before else {}, after.ejected if after else {})
+
+
+def _is_trial(action: Action, weights: Weights | None) -> bool:
+    if weights is None or not weights.panic_mode.is_on:
+        return False
+    if isinstance(action, SetWeight):
+        return weights.is_on_standby(action.name)
+    return isinstance(action, EnableChecks | IgnoreChecks)
 
 
 def _polls_s(weights: Weights, now: float) -> Iterator[float]:

@@ -8,6 +8,7 @@ and the shares of the zones follow from that. A weight of 0 in the configuration
 A server that is ejected, or whose zone has no share, is on standby. It keeps weight 1 where possible, so that HAProxy
 falls back to it without the daemon when all others are lost. All of these together may get `MAX_STANDBY_SHARE` of the
 requests; the rest have weight 0. With `leastconn` that is all of them, because it ignores the weights of idle servers.
+While no active server is sure to stay up, as in a trial of panic mode, all of them have weight 1.
 
 Only the servers that have changed are visited, unless the change moves the weights of all.
 """
@@ -134,6 +135,10 @@ class Weights:
     kinds: Mapping[str, _Kind] = field(default_factory=dict)
     counts: Counter[_Kind] = field(default_factory=Counter)
     scale: _Scale = field(default_factory=_Scale)
+
+    def is_on_standby(self, name: str) -> bool:
+        kind = self.kinds.get(name)
+        return kind is not None and kind.is_ready and not self.scale.share_of(kind)
 
     def of(self, name: str) -> Effective | None:
         """Return the result for one server; None if the service has no such server."""

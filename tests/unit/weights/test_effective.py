@@ -42,6 +42,17 @@ def test_last_server_that_is_up_is_not_ejected() -> None:
     assert (weights(found)["web-0"], found.ejected) == (100, {})
 
 
+def test_standby_servers_have_a_weight_only_while_the_last_active_server_is_tried():
+    """HAProxy takes the tried server down by itself, and then needs another one at once."""
+    facts = with_settings(inputs({"web-0": "eu-1", "web-1": "eu-2"}), balance="leastconn", panic_ratio=0.6)
+    failing = replace(UP, check_off=True, check_failure=CheckFailure.STATUS)
+    facts = replace(facts, running={**facts.running, "web-0": failing}, answered={("web", name) for name in NAMES})
+    during = weigh(facts, None, 0)
+    after = weigh(facts, during, during.panic_mode.checks.tried_for_s)
+    assert (during.panic_mode.tried, weights(during)) == ({"web-0"}, {"web-0": 200, "web-1": 1})
+    assert (after.panic_mode.forced, weights(after)) == ({"web-0"}, {"web-0": 200, "web-1": 0})
+
+
 def test_change_among_many_starting_servers_visits_only_that_server(monkeypatch: pytest.MonkeyPatch) -> None:
     facts = with_settings(inputs({f"web-{number}": "eu-1" for number in range(500)}), slow_start_s=100.0)
     last = weigh(facts, weigh(replace(facts, running={}), None, 0), 0)
