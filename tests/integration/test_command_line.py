@@ -19,6 +19,7 @@ from pathlib import Path
 from socketserver import UnixStreamServer
 
 import aiohttp
+import click
 import pytest
 from click.testing import CliRunner, Result
 
@@ -363,6 +364,14 @@ def test_queries_load_no_heavy_library(node: Node, command: str) -> None:
     assert not loaded & {"aiohttp", "asyncio", "jinja2", "pydantic", "rich.console", "rosterd.model", "structlog"}
 
 
+@pytest.mark.parametrize(("command", "option"), [("events", "--limit"), ("top", "--count"), ("init", "--http-port")])
+def test_whole_number_may_have_a_decimal_point(command, option):
+    parse = app.commands[command].make_context
+    assert parse(command, [option, "50.0"]).params[option[2:].replace("-", "_")] == 50
+    with pytest.raises(click.BadParameter, match=r"'50\.5' is not a valid integer"):
+        parse(command, [option, "50.5"])
+
+
 class TestCompletion:
     """The completions that a shell requests from `rosterd` when Tab is pressed."""
 
@@ -421,6 +430,13 @@ class TestCompletion:
         assert done.stdout.endswith(b"_rosterd_completion rosterd\n")
         lines = (tmp_path / ".bashrc").read_bytes().splitlines()
         assert (lines[0], len(lines)) == (b"# caf\xe9", 2)
+
+    def test_completion_is_installed_into_the_profile_of_powershell(self, tmp_path, monkeypatch):
+        monkeypatch.setattr("shellingham.detect_shell", lambda: ("pwsh", "/usr/bin/pwsh"))
+        assert CliRunner().invoke(app, ["--install-completion"], env={"HOME": str(tmp_path)}).exit_code == 0
+        profile = tmp_path / ".config/powershell/Microsoft.PowerShell_profile.ps1"
+        script = Path(profile.read_text().split("'")[1]).read_text()
+        assert "Register-ArgumentCompleter -Native -CommandName rosterd" in script
 
 
 class TestRun:

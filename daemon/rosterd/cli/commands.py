@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -117,6 +118,17 @@ class _Seconds(click.FloatRange):
         return seconds
 
 
+class _Integer(click.types.IntParamType):
+    """An integer, which may be written as `5.0`: programs that compute an argument often print it so."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:  # noqa: ANN401
+        return int(super().convert(re.sub(r"\.0+\s*$", "", str(value)), param, ctx))
+
+
+class _Count(_Integer, click.IntRange):
+    """The same within limits."""
+
+
 def _settings_file(context: click.Context, _: click.Parameter, given: Path | None) -> Path | None:
     """Choose the settings file: the option after the command, the one before it, the variable, or the default file."""
     is_own = context.get_parameter_source("settings") is ParameterSource.COMMANDLINE
@@ -213,7 +225,7 @@ def status(*, settings: Path | None, service: str, state: str, unhealthy: bool, 
 @app.listed(INSPECT, "Watch services, servers and changes live.", click.Command)
 @_settings
 @_seconds("--interval", type=_Seconds(0.1), default=1.0, help="Refresh interval")
-@click.option("-n", "--count", metavar="COUNT", type=click.IntRange(1), help="Exit after this many refreshes")
+@click.option("-n", "--count", metavar="COUNT", type=_Count(1), help="Exit after this many refreshes")
 def top(*, settings: Path | None, interval: float, count: int | None) -> int:
     """Show services, servers, traffic and recent changes until q is pressed. In a pipe, print them once."""
     from rosterd.cli.top import run as show
@@ -272,7 +284,7 @@ def balancers(*, settings: Path | None, as_json: bool) -> int:
     "--limit",
     "-n",
     metavar="COUNT",
-    type=click.IntRange(1, 1000),
+    type=_Count(1, 1000),
     default=100,
     show_default=True,
     help="Event limit",
@@ -422,7 +434,7 @@ def ready(
 @click.option("--match", metavar="TAG=VALUE", multiple=True, help="Select nodes by tag [default: role=backend]")
 @click.option("--after", metavar="NODE", default="", help="Resume after this node, in the order of names")
 @click.option(
-    "--at-most", metavar="COUNT", type=click.IntRange(1), default=1, show_default=True, help="Nodes drained at a time"
+    "--at-most", metavar="COUNT", type=_Count(1), default=1, show_default=True, help="Nodes drained at a time"
 )
 @_seconds(
     "--wait",
@@ -513,9 +525,9 @@ def render(*, settings: Path | None, members_file: str | None) -> int:
     metavar="ADDRESS",
     help="This machine's address in the cluster, or its interface [default: the first private address]",
 )
-@click.option("--http-port", metavar="PORT", type=int, help="Port for clients [default: 80]")
+@click.option("--http-port", metavar="PORT", type=_Integer(), help="Port for clients [default: 80]")
 @click.option("--role", metavar="ROLE", help="Role of the web nodes [default: backend]")
-@click.option("--node-port", metavar="PORT", type=int, help="Port of the web servers [default: 3000]")
+@click.option("--node-port", metavar="PORT", type=_Integer(), help="Port of the web servers [default: 3000]")
 @click.option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address, which keepalived moves between balancers")
 @click.option("--vip-interface", metavar="NAME", help="Interface for that address [default: the one in its network]")
 @_flag("--dry-run", help="Print the files that would be written")

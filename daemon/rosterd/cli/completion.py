@@ -21,14 +21,15 @@ _FILES: Final = {
     "bash": (".bash_completions/rosterd.sh", ".bashrc", "source '{}'"),
     "zsh": (".zfunc/_rosterd", ".zshrc", "fpath+=~/.zfunc; autoload -Uz compinit; compinit"),
     "fish": (".config/fish/completions/rosterd.fish", "", ""),
+    "powershell": (".config/powershell/rosterd.ps1", ".config/powershell/Microsoft.PowerShell_profile.ps1", ". '{}'"),
 }
 """For each shell: the script, the start-up file, and its line that loads the script."""
 
 
 def _script(app: click.Command, shell: str) -> str:
-    kind = get_completion_class(shell) if shell in _FILES else None
-    if kind is None:
-        raise click.ClickException(f"there is no completion for the shell {shell!r}; supported: {', '.join(_FILES)}")
+    shells = {name: kind for name in _FILES if (kind := get_completion_class(name))}  # PowerShell needs click 8.5
+    if (kind := shells.get(shell)) is None:
+        raise click.ClickException(f"there is no completion for the shell {shell!r}; supported: {', '.join(shells)}")
     return kind(app, {}, PROGRAM, VARIABLE).source()
 
 
@@ -37,9 +38,10 @@ def _shell() -> str:
     import shellingham  # noqa: PLC0415  no other command needs it
 
     try:
-        return str(shellingham.detect_shell()[0])
+        name = str(shellingham.detect_shell()[0])
     except shellingham.ShellDetectionFailure:
-        return Path(os.environ.get("SHELL", "")).name
+        name = Path(os.environ.get("SHELL", "")).name
+    return "powershell" if name == "pwsh" else name
 
 
 def _show(context: click.Context, _: click.Parameter, wanted: object) -> None:
@@ -73,7 +75,7 @@ def _append_once(path: Path, line: bytes) -> None:
 
 
 install_option = click.option(
-    "--install-completion", is_flag=True, callback=_install, help="Install completion for bash, zsh or fish."
+    "--install-completion", is_flag=True, callback=_install, help="Install completion for the current shell."
 )
 show_option = click.option(
     "--show-completion", is_flag=True, callback=_show, help="Print the completion script for the current shell."
@@ -83,7 +85,7 @@ show_option = click.option(
 def serve_old_script(app: click.Command) -> int | None:
     """Serve a request in the protocol of earlier releases and return the exit code; None without such a request."""
     action, _, shell = os.environ.get(VARIABLE, "").partition("_")
-    if action not in ("source", "complete") or shell not in (*_FILES, "powershell"):
+    if action not in ("source", "complete") or shell not in _FILES:
         return None
     if action == "source":
         click.echo(_script(app, shell))
