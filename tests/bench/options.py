@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
+_EARLIER_NAMES = {"cost": "scale"}
+
 
 class WrongUsage(Exception):
     """A variable has an invalid value."""
@@ -58,6 +60,7 @@ def options_of(environ: Mapping[str, str], scenarios: Collection[str], contender
 
 def _chosen(environ: Mapping[str, str], variable: str, choice: Collection[str]) -> frozenset[str]:
     given = frozenset(word.strip() for word in environ.get(variable, "").split(",")) - {""}
+    given = frozenset(_EARLIER_NAMES.get(word, word) for word in given)
     unknown = sorted(given - set(choice))
     if unknown:
         raise WrongUsage(f"{variable}={','.join(unknown)}: may be any of {', '.join(choice)}")

@@ -47,7 +47,7 @@ class Dns(Driven):
         self._haproxy = HAProxyProcess(directory)
         self._hosts = directory / "hosts"
         self._dnsmasq: subprocess.Popen[bytes] | None = None
-        self._state = directory / "state"
+        self._state = directory / "server-state"
         self._state.touch()
         text = rendered(self._haproxy, directory, ()).replace(
             "global\n", f"global\n    server-state-file {self._state}\n", 1

@@ -219,6 +219,9 @@ class TestOptions:
         assert options.contenders == {"nginx"}
         assert options.report == Path("x.json")
 
+    def test_cost_of_earlier_releases_runs_the_scenario_that_has_its_figures(self):
+        assert options_of({"SCENARIO": "cost"}, ["join", "scale"], ["rosterd"]).scenarios == {"scale"}
+
     def test_rate_replaces_that_of_each_scenario(self) -> None:
         """By default, each scenario has its own rate."""
         assert options_of({"BENCH_RATE": "500"}, ["live"], ["rosterd"]).rate == 500
