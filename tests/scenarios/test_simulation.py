@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation.manner import SHARING
+from tests.simulation.manner import LEASTCONN, SHARING
 from tests.simulation.run import Size, broken_law, first_broken
 from tests.simulation.script import KINDS, Incident, script_of
 
@@ -30,6 +30,13 @@ async def test_service_is_in_panic_mode_for_an_hour_without_further_log_lines(tm
     script = [incident("joins", node) for node in range(3)]
     script += [incident("fails checks", 1, "L7STS"), incident("fails checks", 2, "L7STS", 3600.0)]
     assert await broken_law(tmp_path, script, Size(members=3, balancers=1, incidents=len(script)), SHARING) == ""
+
+
+async def test_trials_with_servers_on_standby_write_no_further_log_lines(tmp_path):
+    """The only local server fails its check, so each trial gives the other zone a weight and takes it away."""
+    script = [Incident("joins", node, 0, "", 100.0, (0,)) for node in (3, 4, 5)]
+    script += [Incident("fails checks", 3, 0, "L7STS", 1.0, ()), Incident("fails checks", 5, 0, "L4CON", 600.0, ())]
+    assert await broken_law(tmp_path, script, Size(members=6, balancers=1, incidents=len(script)), LEASTCONN) == ""
 
 
 def test_scripts_have_all_kinds_of_incidents_and_depend_only_on_the_seed() -> None:
