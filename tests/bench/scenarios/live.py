@@ -124,11 +124,18 @@ def _come_and_go(balancer: EditedBalancer, kind: str, count: int) -> None:
     until(lambda: not any(map(balancer.leads_to_shop, names)), f"each {kind} to go")
 
 
-def _lose_and_restore_the_zone(place: _Place, traffic: Traffic) -> None:
+def _lose_and_restore_the_zone(place: _Place, *loads: Traffic) -> None:
     place.lose_zone()
     back_at = time.monotonic()
     place.open_zone()
-    until(lambda: all((traffic.last_request(each) or 0.0) > back_at for each in place.zone), "the zone to serve again")
+    _until_zone_serves(place, back_at, *loads)
+
+
+def _until_zone_serves(place: _Place, since: float, *loads: Traffic) -> None:
+    def serves(address: str) -> bool:  # two even loads can interleave so that a server sees only one of them
+        return any((load.last_request(address) or 0.0) > since for load in loads)
+
+    until(lambda: all(map(serves, place.zone)), "the zone to serve")
 
 
 def _change_servers(balancer: EditedBalancer, count: int) -> None:
@@ -162,7 +169,7 @@ def _under_load(bench: Bench, place: _Place) -> Figures:
     with plain, secured:
         wait_for_answers(plain, _WITHIN_S)
         wait_for_answers(secured, _WITHIN_S)
-        until(lambda: all(map(plain.first_answer, place.zone)), "the zone to serve")
+        _until_zone_serves(place, 0.0, plain, secured)
         calm_from, worker, reloads = time.monotonic(), balancer.worker(), balancer.reloads()
         time.sleep(bench.of(10, 1))
         begin = time.monotonic()
@@ -171,7 +178,7 @@ def _under_load(bench: Bench, place: _Place) -> Figures:
             "certificates": partial(_renew, balancer, bench.of(100, 5)),
             "hosts": partial(_come_and_go, balancer, "host", bench.of(50, 3)),
             "services": partial(_come_and_go, balancer, "service", bench.of(20, 2)),
-            "zone": partial(_lose_and_restore_the_zone, place, plain),
+            "zone": partial(_lose_and_restore_the_zone, place, plain, secured),
             "servers": partial(_change_servers, balancer, bench.of(200, 8)),
             "afterwards": partial(time.sleep, _SETTLE_S),
         }.items():
