@@ -449,6 +449,13 @@ class TestRun:
         assert not loaded & {"rosterd.cli.queries", "rosterd.cli.output", "rosterd.cli.dry_run"}
 
 
+@pytest.mark.parametrize("command", ["check", "plan", "render"])
+def test_dry_runs_do_not_load_the_http_server(command, tmp_path):
+    loaded = modules_of(command, "--settings", str(tmp_path / "absent.toml"), code=3)
+    assert "rosterd.cli.dry_run" in loaded
+    assert "aiohttp" not in loaded
+
+
 def modules_of(*arguments: str, code: int = 0) -> frozenset[str]:
     """Run a command, and return the names of all modules that were imported for it."""
     command = [sys.executable, "-X", "importtime", "-m", "rosterd", *arguments]

@@ -25,8 +25,9 @@ from rosterd.admin import page
 from rosterd.admin.cache import SingleFlight, Throttle, cached_response
 from rosterd.admin.charts import charts
 from rosterd.admin.event_stream import EventSource
+from rosterd.admin.http.certificate import ListenerCertificate
 from rosterd.admin.http.connection import HEADERS, RateLimiter, client_of
-from rosterd.admin.http.listener import ConnectionLimits, ListenerCertificate, serving_at
+from rosterd.admin.http.listener import ConnectionLimits, serving_at
 from rosterd.admin.http.responses import (
     JSON_HEADERS,
     REVALIDATE,

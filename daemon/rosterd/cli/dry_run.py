@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rosterd.admin.client import asked
-from rosterd.admin.http.listener import certificate_of
+from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.members import MAX_FILE_BYTES, records_in, records_of
 from rosterd.api.problems import OPEN_GOSSIP, SOON_S
 from rosterd.api.status import day_of, dry_run_answer

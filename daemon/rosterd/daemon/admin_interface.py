@@ -6,7 +6,8 @@ import contextlib
 
 import structlog
 
-from rosterd.admin.http.listener import MAX_CONNECTIONS, WANTED_DESCRIPTORS, certificate_of, limits_within
+from rosterd.admin.http.certificate import certificate_of
+from rosterd.admin.http.listener import MAX_CONNECTIONS, WANTED_DESCRIPTORS, limits_within
 from rosterd.admin.server import Access, serving
 from rosterd.admin.sources import DataSources
 from rosterd.settings import AdminSettings

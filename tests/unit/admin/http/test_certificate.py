@@ -15,7 +15,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.admin.client import ask, follow
-from rosterd.admin.http.listener import INTERVAL_S, ConnectionLimits, ListenerCertificate, certificate_of
+from rosterd.admin.http.certificate import ListenerCertificate, certificate_of
+from rosterd.admin.http.listener import INTERVAL_S, ConnectionLimits
 from rosterd.admin.server import Access, serving
 from rosterd.errors import DaemonUnreachable, SettingsError
 from rosterd.settings import AdminSettings
