@@ -122,7 +122,9 @@ class _Integer(click.types.IntParamType):
     """An integer, which may be written as `5.0`: programs that compute an argument often print it so."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:  # noqa: ANN401
-        return int(super().convert(re.sub(r"\.0+\s*$", "", str(value)), param, ctx))
+        if isinstance(value, str):
+            value = re.sub(r"\.0+\s*$", "", value)
+        return int(super().convert(value, param, ctx))
 
 
 class _Count(_Integer, click.IntRange):
