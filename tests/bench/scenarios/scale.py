@@ -93,7 +93,7 @@ def _in_slow_start(bench: Bench, release: Release, members: int) -> Figures:
     """Set weights to 0, which slow start does not scale, while all other servers are in slow start."""
     directory = bench.folder()
     directory.mkdir()
-    with played_cluster(directory, 10, release=release) as cluster:
+    with played_cluster(directory, 30, release=release) as cluster:
         with cluster.daemon.settings.open("a", encoding="utf-8") as settings:
             settings.write("max_servers = 20_000\nslow_start_s = 3600\n")
         cluster.daemon.start_both()
