@@ -71,25 +71,23 @@ def section() -> str:
     report: Report = json.loads(RESULTS.read_text(encoding="utf-8"))
     about = report[ABOUT]
     machine = about["machine"]
-    versions = ", ".join(f"{name} {figures['version']}" for name, figures in about.items() if "version" in figures)
+    python, haproxy, serf = (about[name]["version"] for name in ("python", "haproxy", "serf"))
     run = (
-        f"One run of `make bench` at commit {about['run'].get('commit')}, on {machine['cores']} cores of an "
-        f"{machine.get('cpu')} with {machine.get('memory_gb')} GB: {versions}."
+        f"One run of `make bench` at commit {about['run']['commit']}, on {machine['cores']} cores of an "
+        f"{machine['cpu']} with {machine['memory_gb']} GB. "
+        f"Python {python}, HAProxy {str(haproxy).split()[2]}, Serf {serf}."
     )
-    if "commit" not in about["run"]:
-        run = f"**These figures are of earlier releases**, from several runs with longer scenarios: {versions}."
     lines = ["", run, ""]
     for title, rows in TABLES.items():
         lines += [f"### {title}", "", *_comparison(report, rows)]
-    if "throughput" in report:
-        lines += ["### Throughput", "", *_throughput(report)]
+    lines += ["### Throughput", "", *_throughput(report)]
     return "\n".join([*lines, ""])
 
 
 def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterator[str]:
     """Yield a table with a column for each contender. The best value of a row is bold, if the values differ."""
     values = [
-        {name: figures[figure] for name, figures in measured_in(report.get(scenario, {})).items() if figure in figures}
+        {name: figures[figure] for name, figures in measured_in(report[scenario]).items() if figure in figures}
         for _, scenario, figure in rows
     ]
     names = list(dict.fromkeys(name for row in values for name in row))
@@ -106,7 +104,7 @@ def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterato
 
 
 def _throughput(report: Report) -> Iterator[str]:
-    figures = report.get("throughput", {}).get("rosterd", {})
+    figures = report["throughput"]["rosterd"]
     rows = (
         [
             f"{words} {figures.get(f'{name}_version', '')}".strip(),
