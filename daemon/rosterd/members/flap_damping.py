@@ -161,7 +161,7 @@ def _points(old: Entry, new: Entry | None, services: Iterable[Service]) -> float
         return 0.0
     if new.status in _GONE:
         return 1.0
-    if new.status is not Status.ALIVE:
+    if new.status is not Status.ALIVE or new.subject == old.subject:  # an edit of the services parses all members again
         return 0.0
     was, is_now = _endpoints(old, services), _endpoints(new, services)
     if was - is_now:

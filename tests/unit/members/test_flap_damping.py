@@ -342,3 +342,20 @@ def test_number_of_changes_of_a_server_is_bounded_for_any_tags(sequence: list[di
         now += _PAUSE_S
     assert "web-2" in lines["nodes"]
     assert changes <= _MAX_CHANGES
+
+
+def test_new_service_does_not_match_each_unchanged_member_against_each_service():
+    """With a thousand services and their members, that would hold up all changes for twenty seconds."""
+    matched = []
+
+    class Counting(ServiceSettings):
+        def matches(self, tags):
+            matched.append(self.name)
+            return super().matches(tags)
+
+    services, records = (*SERVICES, Counting(name="added")), [record("web-1"), record("web-2")]
+    before, _ = advance(EMPTY, records, 0.0, served=EVERY_NAME, services=SERVICES)
+    after, _ = advance(before, records, 1.0, served=EVERY_NAME, services=services)
+    matched.clear()
+    assert updated_penalties({}, before, after, EVERY_NAME, LIMITS, 1.0, services=services) == {}
+    assert matched == []
