@@ -1,6 +1,6 @@
 """The ten functions that use the most processor time during changes.
 
-`python -m tests.bench.hottest [MEMBERS]` prints a table for `docs/bench.md`. The program `py-spy`, from the package of
+`python -m tests.bench.hottest [MEMBERS]` prints them as a table in Markdown. The program `py-spy`, from the package of
 that name, samples the running Python function of the daemon 500 times a second. The time that the kernel uses for the
 daemon is included in the total, but not in the shares.
 """

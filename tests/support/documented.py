@@ -104,13 +104,13 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a container engine, ports 80 and 443, and the reader's images": (
         "docker compose up -d",
-        "curl -s --retry 10 --retry-all-errors http://localhost/",
+        "curl -sS --retry 10 --retry-all-errors http://localhost/",
         (
             "mkdir tls && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost "
             "-keyout tls/site.key -out tls/site.crt"
         ),
         "sudo chown 900 tls/site.key",
-        "curl -s --retry 10 --retry-all-errors --cacert tls/site.crt https://localhost/api/",
+        "curl -sS --retry 10 --retry-all-errors --cacert tls/site.crt https://localhost/api/",
     ),
     "needs two container engines": (
         "docker network create --driver overlay --attachable rosterd",
