@@ -7,6 +7,7 @@ mean that all tests ran. A test that is expected to fail (`xfail`) is not a skip
 import gc
 import os
 from collections.abc import Generator
+from pathlib import Path
 from typing import TypeVar
 
 import pytest
@@ -16,7 +17,7 @@ from tests.distribution import FilesAndLongTests, long_ones_first
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 # A failed assertion in a shared file shows its values, like one in a test.
-pytest.register_assert_rewrite("tests.support")
+pytest.register_assert_rewrite(*(f"tests.{file.parent.name}" for file in Path(__file__).parent.glob("*/__init__.py")))
 
 # A plugin of hypothesis would load trio in each worker, which no test uses.
 os.environ["HYPOTHESIS_NO_PLUGINS"] = "1"
