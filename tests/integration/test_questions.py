@@ -42,10 +42,10 @@ def test_questions_show_defaults_and_accept_typed_values() -> None:
 
 
 def test_ctrl_c_and_the_end_of_the_input_undo_all_changes() -> None:
-    for key in ("\x03", "\x04"):
+    for end in (Terminal.interrupt, lambda shown: shown.press("\x04")):
         with terminal() as shown:
             until_shown(shown, "]: ")
-            shown.press(key)
+            end(shown)
             assert shown.exit_code() == 1
             until_shown(shown, "undone")
             until_shown(shown, "interrupted\r\nthe machine is as it was")

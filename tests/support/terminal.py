@@ -17,6 +17,7 @@ import subprocess
 import termios
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Self, TypeVar
 
 from tests.support.balancer import until
@@ -79,6 +80,12 @@ class Terminal:
     def press(self, keys: str) -> None:
         """Type these keys."""
         os.write(self._master, keys.encode())
+
+    def interrupt(self) -> None:
+        """Type Ctrl-C once the program waits. Python's `input` misses a signal between its prompt and its read."""
+        stat = Path(f"/proc/{self.process.pid}/stat")
+        self.until(lambda: stat.read_text().rpartition(") ")[2].startswith("S"), "the program to wait")
+        self.press("\x03")
 
     # --- output -------------------------------------------------------------------------------------------------
 
