@@ -207,8 +207,8 @@ def health_of(status: Json) -> Verdict:
 
 
 def _lacks_certificate(status: Json) -> bool:
-    found = status.get("certificates") or {"total": 0, "files": ()}
-    return bool(0 < sum((row["expires_in_s"] or 0) <= 0 for row in found["files"]) == found["total"])
+    found = status.get("certificates") or {"total": 0}
+    return bool(found["total"] and found.get("valid") == 0)  # a daemon of 0.1.0 does not count them
 
 
 def _is_in_panic(service: Json) -> bool:

@@ -141,6 +141,8 @@ class Certificates(TypedDict):
 
     total: int
     """Number of files."""
+    valid: int
+    """Number of those for which HAProxy has a certificate that has not expired."""
     files: list[Certificate]
     """At most 100 of them: those with an error first, then those that expire first."""
 

@@ -528,7 +528,11 @@ def first_to_expire(files: Iterable[CertificateFile]) -> list[CertificateFile]:
 
 def certificates_answer(files: Sequence[CertificateFile], now: float) -> schema.Certificates:
     """`now` is Unix time."""
-    return {"total": len(files), "files": [_certificate(each, now) for each in first_to_expire(files)]}
+    return {
+        "total": len(files),
+        "valid": sum((each.expires_at or 0) > now for each in files),
+        "files": [_certificate(each, now) for each in first_to_expire(files)],
+    }
 
 
 def _certificate(file: CertificateFile, now: float) -> schema.Certificate:

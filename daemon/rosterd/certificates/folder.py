@@ -25,7 +25,7 @@ from rosterd.system.files import read_regular, stamp_of
 MAX_SOURCES = 10_000
 MAX_FILE_BYTES = 1024 * 1024
 
-NOTHING_FOUND = "it has no certificate yet (NAME.pem, NAME.crt, or a folder of certbot), so HTTPS does not work"
+NOTHING_FOUND = "it has no certificate: add NAME.pem, NAME.crt, or a folder of certbot"
 
 _CERTBOT_CHAIN, _CERTBOT_KEY = "fullchain.pem", "privkey.pem"
 _CERTBOT_FILES = frozenset({_CERTBOT_CHAIN, _CERTBOT_KEY, "cert.pem", "chain.pem"})

@@ -18,7 +18,7 @@ import asyncio
 import contextlib
 import re
 import ssl
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
 
@@ -26,6 +26,7 @@ import structlog
 
 from rosterd.certificates.changes import (
     MARKER,
+    PLACEHOLDER_NAME,
     BadCertificate,
     Certificate,
     CertificateFile,
@@ -314,7 +315,7 @@ class CertificateKeeper:
             self._copies = await asyncio.to_thread(write_copies, self._directory, target.copies, changes)
         except OSError as error:
             reason = f"HAProxy's copies in {self._directory} cannot be written: {error.strerror}"
-            self._show(Wanted(self._copies, (CertificateFile(str(folder.path), error=reason),)))
+            self._show(self._with_error(folder, reason, self._copies, self._target.files))
             return
         self._changes = {**self._changes, **changes}
         self._hidden |= hidden_changes(before, self._copies)
@@ -328,13 +329,20 @@ class CertificateKeeper:
         try:
             found = {file: self._unless_refused(result) for file, result in (await folder.read()).items()}
         except (OSError, FilesHang) as error:
-            reason = f"the folder {unreadable(error)}"
-            rows = (each for each in self._target.files if each.file != str(folder.path))
-            return Wanted(self._accepted, (CertificateFile(str(folder.path), error=reason), *rows))
+            return self._with_error(folder, f"the folder {unreadable(error)}", self._accepted, self._target.files)
         if found:
             return wanted(found, self._accepted, default, now)
-        row = CertificateFile(str(folder.path), error=NOTHING_FOUND)
-        return Wanted(wanted({}, self._accepted, None, now).copies, (row,))
+        return self._with_error(folder, NOTHING_FOUND, wanted({}, self._accepted, None, now).copies, ())
+
+    def _with_error(
+        self, folder: WatchedFolder, error: str, copies: Copies, files: Sequence[CertificateFile]
+    ) -> Wanted:
+        """Return an error of the whole folder, and what HAProxy serves meanwhile: these files, or its default copy."""
+        rows = [each for each in files if each.file != str(folder.path)]
+        default = copies.get(DEFAULT_CERTIFICATE)
+        if default and default.names != (PLACEHOLDER_NAME,) and not any(each.names for each in rows):
+            rows.append(CertificateFile(str(self._directory / DEFAULT_CERTIFICATE), default.names, default.expires_at))
+        return Wanted(copies, (CertificateFile(str(folder.path), error=error), *rows))
 
     def _unless_refused(self, found: FileResult) -> FileResult:
         """Return the reason if HAProxy has refused the certificate, or else what was found."""
@@ -349,11 +357,13 @@ class CertificateKeeper:
         self.files = tuple(self._served())
         for each in target.files:
             if each.error and (each.file, each.error) not in known:
+                concerned = target.files if each.file == str(self._tls.certificates) else (each,)
+                is_served = any(row.names for row in concerned)
                 log.error(
                     "site_certificate.rejected",
                     file=each.file,
                     error=each.error,
-                    effect="HAProxy keeps the certificate that it has" if each.names else "HAProxy has none for it",
+                    effect="HAProxy keeps the certificate that it has" if is_served else "HAProxy has none for it",
                 )
 
     def _served(self) -> Iterator[CertificateFile]:

@@ -77,10 +77,11 @@ def test_rejected_file_is_urgent_if_clients_notice() -> None:
 
 
 @pytest.mark.parametrize("bad", [CertificateFile("a", error="cannot be read"), good("a", -1)])
-def test_verdict_says_that_no_certificate_is_valid(bad):
-    status = {**quiet(service("nodes", server("web"))), "certificates": certificates_answer([bad], NOW)}
+@pytest.mark.parametrize("count", [1, MAX_FILES + 1])
+def test_verdict_says_that_no_certificate_is_valid(bad, count):
+    status = {**quiet(service("nodes", server("web"))), "certificates": certificates_answer([bad] * count, NOW)}
     assert (health_of(status).text, severity_of(status)) == ("HTTPS has no valid certificate", 1)
-    status["certificates"] = certificates_answer([bad, good("b", 60)], NOW)
+    status["certificates"] = certificates_answer([*[bad] * count, good("b", 60)], NOW)
     assert (health_of(status).text, severity_of(status)) == ("healthy", 1)
 
 

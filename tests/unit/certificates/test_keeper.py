@@ -9,12 +9,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+
 from rosterd.certificates.changes import Certificate
 from rosterd.certificates.keeper import CertificateKeeper, read_copies
 from rosterd.errors import ProxyUnreachable
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import ProxySettings, Settings, TlsSettings
+from rosterd.system.files import place_beside
 from tests.support.authority import authority
 from tests.support.waiting import until
 
@@ -34,6 +37,59 @@ async def test_https_can_be_enabled_again_after_its_copies_were_deleted(tmp_path
     await keeper.prepare(with_https)
     assert read_copies(proxy.tls_dir) == first
     assert DEFAULT_CERTIFICATE in first
+
+
+async def started(folder):
+    """Return a keeper of this folder, whose copies are beside it. No HAProxy answers."""
+    keeper = CertificateKeeper(HAProxySocket(folder.with_name("absent"), 1.0), time.monotonic, time.time)
+    await keeper.prepare(Settings(proxy=proxy_beside(folder), tls=TlsSettings(certificates=folder)))
+    return keeper
+
+
+def proxy_beside(folder):
+    return ProxySettings(config_file=folder.with_name("haproxy.cfg"))
+
+
+def empty_folder(folder, _copies):
+    (folder / "site.pem").unlink()
+
+
+def remove_folder(folder, _copies):
+    shutil.rmtree(folder)
+
+
+def block_copies(folder, copies):
+    (folder / "other.pem").write_bytes(authority().issue("api.example.org").bundle)
+    place_beside(copies / "copy").mkdir()  # file modes would not stop root
+
+
+@pytest.mark.parametrize("damage", [empty_folder, remove_folder, block_copies])
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_status_keeps_the_served_certificate_beside_an_error_of_the_folder(tmp_path, damage, restarts):
+    """The verdict and the expiry alerts are computed from these rows."""
+    folder = tmp_path / "certificates"
+    folder.mkdir()
+    (folder / "site.pem").write_bytes(authority().issue("www.example.org").bundle)
+    await started(folder)  # makes the copies with which HAProxy starts
+    keeper = await started(folder)
+    (served,) = keeper.files
+    damage(folder, proxy_beside(folder).tls_dir)
+    if restarts:
+        keeper = await started(folder)
+    else:
+        running = asyncio.create_task(keeper.run(lambda: None))
+        await until(lambda: bool(keeper.files[0].error))
+        running.cancel()
+    problem, kept = keeper.files
+    assert (problem.file, bool(problem.error)) == (str(folder), True)
+    assert (kept.names, kept.expires_at, kept.error) == (served.names, served.expires_at, "")
+
+
+async def test_placeholder_is_not_listed_as_a_certificate(tmp_path):
+    folder = tmp_path / "certificates"
+    folder.mkdir()
+    for _ in range(2):  # the second start finds the placeholder
+        assert [each.expires_at for each in (await started(folder)).files] == [None]
 
 
 @dataclass(frozen=True, slots=True)

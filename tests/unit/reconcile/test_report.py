@@ -175,6 +175,7 @@ class TestStatus:
             "page": {"total": 2, "next": None},
             "certificates": {
                 "total": 1,
+                "valid": 1,
                 "files": [
                     {
                         "file": "site.pem",
