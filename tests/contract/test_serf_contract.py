@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
@@ -12,11 +12,12 @@ import pytest
 
 from rosterd.errors import SerfAuthRefused, SerfRefused, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
-from rosterd.serf.rpc import join, round_trips
+from rosterd.serf.rpc import join, round_trips, send_event
 from rosterd.serf.seeds import AntiEntropy, Seed, SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
 from tests.contract.serf_wires import FakeWire, RealWire, RecordingListener, Wire
-from tests.support.loopback import free_port
+from tests.support.loopback import free_address, free_port
+from tests.support.serf_agent import SerfAgent
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -254,6 +255,27 @@ async def test_anti_entropy_adds_members_that_gossip_has_lost(wire: Wire) -> Non
         task = group.create_task(exchange.run())
         await listener.until(lambda: listener.status("web9") == "alive", PATIENT_S)
         task.cancel()
+
+
+async def test_anti_entropy_delivers_user_events_that_gossip_has_not_brought(tmp_path):
+    """A plain join would make the agent discard them. The fake has no clock for events."""
+    local, other = (SerfAgent(free_address(), tmp_path / name, name=name) for name in ("local", "other"))
+    with closing(local), closing(other):
+        await asyncio.gather(asyncio.to_thread(local.start), asyncio.to_thread(other.start))
+        await send_event(other.rpc_address, None, "deploy", lambda _: b"v2")
+        table = (MemberRecord(b"other", ip_address(other.address).packed, 7946, {}, b"alive"),)
+        exchange = AntiEntropy(
+            address=local.rpc_address,
+            auth_key=None,
+            interval=0.02,
+            timeout=PATIENT_S,
+            latest=lambda: Snapshot(table, 0),
+            rng=random.Random(1),  # noqa: S311  a seeded test
+        )
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(exchange.run())
+            await until(lambda: "user-event: deploy" in local.log)
+            task.cancel()
 
 
 async def test_round_trips_are_known_for_members_that_the_agent_has_probed(wire: Wire) -> None:

@@ -78,10 +78,13 @@ BALANCERS: Final[Mapping[str, str]] = {"role": ROLE}
 """The tag of the members that get a query for balancers."""
 
 
-async def join(address: tuple[str, int], auth_key: str | None, endpoint: str, within: float) -> int:
+async def join(
+    address: tuple[str, int], auth_key: str | None, endpoint: str, within: float, *, is_member: bool = False
+) -> int:
     """Have the agent whose RPC is at `address` join `endpoint` (host:port); return how many nodes it reached.
 
-    This takes seconds if the node does not respond.
+    This takes seconds if the node does not respond. A join makes the agent discard every user event that the node has
+    seen. That suits a seed; with a node that `is_member` already, it would lose the events that are on their way.
 
     Raises:
         SerfUnreachable: the agent does not respond `within` these seconds, or closes the connection.
@@ -92,7 +95,7 @@ async def join(address: tuple[str, int], auth_key: str | None, endpoint: str, wi
     try:
         with serf_errors():
             async with asyncio.timeout(within), connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
-                return await agent.join([endpoint])
+                return await (agent.join_and_replay if is_member else agent.join)([endpoint])
     except TimeoutError:
         raise SerfUnreachable(f"no response to `join` within {within:g} s") from None
 

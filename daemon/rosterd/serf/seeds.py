@@ -283,6 +283,6 @@ class AntiEntropy:
 
     async def _compare(self, endpoint: str) -> None:
         try:
-            await join(self._address, self._auth_key, endpoint, self._timeout)
+            await join(self._address, self._auth_key, endpoint, self._timeout, is_member=True)
         except SerfError as error:
             log.debug("anti_entropy.failed", member=endpoint, reason=str(error))

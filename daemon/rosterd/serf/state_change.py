@@ -292,7 +292,7 @@ async def change_state(
 async def _compare(address: tuple[str, int], auth_key: str | None, within: float, endpoint: Endpoint) -> None:
     """Sync the agent's member list with a node's. A failure is harmless: gossip and anti-entropy continue."""
     with suppress(SerfError):
-        await join(address, auth_key, text_of(endpoint), within)
+        await join(address, auth_key, text_of(endpoint), within, is_member=True)
 
 
 def _refuse_nodes_that_are_out(nodes: Sequence[Node]) -> None:
