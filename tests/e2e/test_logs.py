@@ -20,7 +20,7 @@ PROBE = "/run/node/logs/probe.log"
 """A program's log, written by a test."""
 
 LINES = 7_000
-"""One line each ten milliseconds, from before the outage to after it."""
+"""A hundred lines a second, from before the outage to after it."""
 
 LINES_AT_ONCE = 500
 """The lines of one program: a program that wrote all lines would miss its deadline on a busy machine."""
@@ -46,10 +46,10 @@ async def collected(cluster: ContainerCluster, name: str = "all.jsonl") -> list[
 
 
 async def write_numbered_lines(cluster: ContainerCluster, container: Container, number: int) -> None:
-    """Run programs in the container that log numbered lines, one each ten milliseconds, each for some seconds."""
+    """Run programs in the container that log numbered lines, ten each tenth of a second, each for some seconds."""
     for begin in range(0, number, LINES_AT_ONCE):
         end = min(begin + LINES_AT_ONCE, number)
-        loop = f"i={begin}; while [ $i -lt {end} ]; do echo numbered $i; i=$((i+1)); sleep 0.01; done"
+        loop = f"for i in $(seq {begin} {end - 1}); do echo numbered $i; [ $((i % 10)) -ne 0 ] || sleep 0.1; done"
         await cluster.run_in(container, "sh", "-c", f"{loop} >>{PROBE}")
 
 
