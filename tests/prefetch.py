@@ -1,7 +1,7 @@
 """`python -m tests.prefetch`: brings what `make matrix`, `make fresh` and `make machines` would fetch at their start.
 
-Other versions of HAProxy and Serf, and root file systems of Debian. What cannot be had is named; the suite that needs
-it tries again.
+Other versions of HAProxy and Serf, and root file systems of Debian: for `make fresh` those of the releases in the
+arguments, or all. What cannot be had is named; the suite that needs it tries again.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from tests.fresh.__main__ import FOLDER as FRESH
-from tests.fresh.options import DISTROS
+from tests.fresh.options import Options
 from tests.fresh.roots import RootFailedError, Roots
 from tests.machines.cluster import PACKAGES
 from tests.machines.conftest import CHOSEN
@@ -27,7 +27,7 @@ def fetches() -> Iterator[tuple[str, Callable[[], object]]]:
     for program in PROGRAMS.values():
         for version in program.versions:
             yield f"{program.name} {version}", partial(fetch, program, version)
-    for distro in DISTROS:
+    for distro in Options.read({"DISTROS": " ".join(sys.argv[1:])}).distros:
         yield f"Debian {distro.name}", partial(Roots(FRESH / "roots").make, distro)
     for distro in () if obstacle() else CHOSEN:
         yield f"a machine with Debian {distro.name}", partial(Roots(MACHINES, PACKAGES).make, distro)
