@@ -98,7 +98,8 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
 
 def _of_certificates(status: Json) -> Iterator[Trouble]:
     for row in (status.get("certificates") or {"files": ()})["files"]:
-        left_s, expires = row["expires_in_s"], f"expires on {(row['expires_at'] or '')[:10]}"
+        left_s, day = row["expires_in_s"], (row["expires_at"] or "")[:10]
+        expires = f"expires on {day}" if (left_s or 0) > 0 else f"expired on {day}"
         is_urgent = left_s is None or left_s < URGENT_S
         if row["error"]:
             in_use = "" if left_s is None else f"; the one in use {expires}"

@@ -402,7 +402,8 @@ def _certificates(status: Json) -> str:
     first = min(dated, key=lambda row: float(row["expires_in_s"]))
     left_s = first["expires_in_s"]
     expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired on {first['expires_at'][:10]}"
-    return f"{counted(found['total'], 'file')}, {first['file']} {expiry}"
+    unused = len(found["files"]) - len(dated)  # such as the folder itself, with its error
+    return f"{counted(found['total'] - unused, 'file')}, {first['file']} {expiry}"
 
 
 def _unmatched(status: Json) -> str:

@@ -57,6 +57,7 @@ def test_thousands_of_files_are_counted_and_not_listed() -> None:
         ((good("a.pem", 60), good("b.pem", 30)), "2 files, b.pem expires in 30 d"),
         ((good("a.pem", -1),), "1 file, a.pem expired on 2027-01-14"),
         ((CertificateFile("a.pem", error="has no key"),), "none in use"),
+        ((CertificateFile("/tls", error="is empty"), good("a.pem", 60)), "1 file, a.pem expires in 60 d"),
     ],
 )
 def test_line_has_the_certificate_that_expires_first(files: tuple[CertificateFile, ...], line: str) -> None:
@@ -67,6 +68,7 @@ def test_certificate_is_a_trouble_before_it_expires() -> None:
     assert troubles(good("a", 15)) == []
     assert troubles(good("a", 13)) == [Trouble("certificate", "a expires on 2027-01-28")]
     assert troubles(good("a", 2)) == [Trouble("certificate", "a expires on 2027-01-17", urgent=True)]
+    assert troubles(good("a", -1)) == [Trouble("certificate", "a expired on 2027-01-14", urgent=True)]
 
 
 def test_rejected_file_is_urgent_if_clients_notice() -> None:
