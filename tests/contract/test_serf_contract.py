@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
@@ -237,6 +237,18 @@ async def test_missing_seed_is_joined_although_other_seeds_do_not_answer(wire: W
         task.cancel()
 
 
+def anti_entropy(address, table):
+    """Return a quick sync of the agent at this address with the members of the table."""
+    return AntiEntropy(
+        address=address,
+        auth_key=None,
+        interval=0.02,
+        timeout=PATIENT_S,
+        latest=lambda: Snapshot(table, 0),
+        rng=random.Random(1),  # noqa: S311  a seeded test
+    )
+
+
 async def test_anti_entropy_adds_members_that_gossip_has_lost(wire: Wire) -> None:
     """It exchanges tables over TCP, although other members of the table do not answer."""
     await wire.start()
@@ -244,36 +256,21 @@ async def test_anti_entropy_adds_members_that_gossip_has_lost(wire: Wire) -> Non
     alive = ((ip_address(host), port), *((ip_address("127.0.0.1"), free_port()) for _ in range(3)))
     table = tuple(MemberRecord(b"n%d" % n, at.packed, port, {}, b"alive") for n, (at, port) in enumerate(alive))
     async with listening(wire) as listener, asyncio.TaskGroup() as group:
-        exchange = AntiEntropy(
-            address=wire.rpc_address,
-            auth_key=None,
-            interval=0.02,
-            timeout=PATIENT_S,
-            latest=lambda: Snapshot(table, 0),
-            rng=random.Random(1),  # noqa: S311  a seeded test
-        )
-        task = group.create_task(exchange.run())
+        task = group.create_task(anti_entropy(wire.rpc_address, table).run())
         await listener.until(lambda: listener.status("web9") == "alive", PATIENT_S)
         task.cancel()
 
 
 async def test_anti_entropy_delivers_user_events_that_gossip_has_not_brought(tmp_path):
     """A plain join would make the agent discard them. The fake has no clock for events."""
-    local, other = (SerfAgent(free_address(), tmp_path / name, name=name) for name in ("local", "other"))
-    with closing(local), closing(other):
-        await asyncio.gather(asyncio.to_thread(local.start), asyncio.to_thread(other.start))
+    with (
+        SerfAgent(free_address(), tmp_path / "local", name="local") as local,
+        SerfAgent(free_address(), tmp_path / "other", name="other") as other,
+    ):
         await send_event(other.rpc_address, None, "deploy", lambda _: b"v2")
         table = (MemberRecord(b"other", ip_address(other.address).packed, 7946, {}, b"alive"),)
-        exchange = AntiEntropy(
-            address=local.rpc_address,
-            auth_key=None,
-            interval=0.02,
-            timeout=PATIENT_S,
-            latest=lambda: Snapshot(table, 0),
-            rng=random.Random(1),  # noqa: S311  a seeded test
-        )
         async with asyncio.TaskGroup() as group:
-            task = group.create_task(exchange.run())
+            task = group.create_task(anti_entropy(local.rpc_address, table).run())
             await until(lambda: "user-event: deploy" in local.log)
             task.cancel()
 
