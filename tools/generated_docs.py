@@ -97,7 +97,7 @@ OPEN_LABELS: Final = {
     "service": "the services of the settings; empty for members that match none",
     "version": "of rosterd",
     "python": "of Python",
-    "file": "the files of `tls.certificates`",
+    "file": "the files of `tls.certificates`, or the kept `default.pem`",
 }
 
 
