@@ -21,7 +21,7 @@ from tests.support.web_server import WebServer
 
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
-FIRST, SECOND = "0660f2d", "ed62265e"
+FIRST, SECOND, THIRD = "0660f2d", "ed62265e", "3ddf5945"
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface."""
 
@@ -46,6 +46,10 @@ class Release:
     tree: Path
     program: tuple[str, ...] = ()
     site: Path | None = None
+
+    @property
+    def version(self):
+        return re.search('__version__ = "(.*)"', (self.tree / "daemon" / "rosterd" / "__init__.py").read_text())[1]
 
     @property
     def handler(self):

@@ -52,12 +52,12 @@ def serve_https(balancer, folder):
     return status
 
 
-def check_new_commands(balancer, commit, node):
+def check_new_commands(balancer, commit, release, node):
     """The commands that an upgrade needs work with the old daemon; the others may name the version that they need."""
     assert balancer.command(PRESENT, "plan").stdout.startswith(("nothing", "reload"))
     assert node.name in balancer.succeed(PRESENT, "render")
     assert node.name in balancer.succeed(PRESENT, "members")
-    assert "daemon 0.1.0" in balancer.succeed(PRESENT, "version", "--running")
+    assert f"daemon {release.version}" in balancer.succeed(PRESENT, "version", "--running")
     balancer.succeed(PRESENT, "events")
     for state in ("drain", "ready"):
         balancer.succeed(PRESENT, state, node.name, "--timeout", "30")
@@ -124,7 +124,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
 
         with balancer.traffic(rate=50) as load:
             balancer.succeed(PRESENT, "check")
-            check_new_commands(balancer, commit, nodes[0])
+            check_new_commands(balancer, commit, release, nodes[0])
             if commit != FIRST:
                 check_recording(balancer, release, PRESENT)
 
@@ -139,7 +139,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
                 check_recording(balancer, PRESENT, release)
 
             balancer.switch_to(release)
-            assert balancer.daemon.status()["version"] == "0.1.0"
+            assert balancer.daemon.status()["version"] == release.version
             check_serving()
             if commit != FIRST:
                 check_recording(balancer, release, release)

@@ -54,4 +54,4 @@ def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory):
             follow("without-packages")
             assert balancer.daemon.status()["version"] == __version__
             follow("back-without-packages")
-            assert balancer.daemon.status()["version"] == "0.1.0"
+            assert balancer.daemon.status()["version"] == old.version
