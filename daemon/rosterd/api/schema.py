@@ -562,6 +562,8 @@ class TemplateServer(Traffic):
     """True if the health check passes, as HAProxy sees it."""
     check: Annotated[str | None, VOLATILE]
     """Result of the last health check, such as L7OK; empty if there is no check."""
+    down_reason: str
+    """Why the server is down, such as a host name that does not resolve; empty if it is up or in maintenance."""
 
 
 class Ejected(TypedDict):

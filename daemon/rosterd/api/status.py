@@ -329,19 +329,24 @@ def _template_servers(
     report: Report, reading: Reading, service: str, names: Sequence[str]
 ) -> list[schema.TemplateServer]:
     running = report.running.backends.get(service, {}) if report.running else {}
-    return [_template_server(running[name], reading.of_server(service, name)) for name in names if name in running]
+    return [_template_server(report, reading, service, running[name]) for name in names if name in running]
 
 
-def _template_server(server: RunningServer, figures: Figures | None) -> schema.TemplateServer:
+def _template_server(report: Report, reading: Reading, service: str, server: RunningServer) -> schema.TemplateServer:
+    figures = reading.of_server(service, server.name)
+    state = AdminState.READY if server.unresolved else server.state  # nobody has asked for this maintenance
+    reason = "its host name does not resolve" if server.unresolved else report.why_down(service, server)
+    is_down = not (server.up or server.is_untried or state is AdminState.MAINT)
     return {
         "name": server.name,
         "address": None if server.address is None else str(server.address),
         "port": server.port,
         "weight": server.weight,
-        "state": server.state.value,
+        "state": state.value,
         "up": server.up,
         **_traffic(figures),
         "check": figures.check if figures else None,
+        "down_reason": reason if is_down else "",
     }
 
 

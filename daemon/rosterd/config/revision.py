@@ -28,6 +28,8 @@ from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.parser import frame_digest, read_contents, with_factors
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
+from rosterd.settings.servers import static_host
+from rosterd.system.resolver import dns_names
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
@@ -81,6 +83,7 @@ class ConfigRevision:
         structure = structure_digest(template, trial)
         empty = read_contents(trial.empty, _names(in_each_service(services, ())))
         sampled = read_contents(trial.sampled, _names(in_each_service(services, SAMPLES)))
+        without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         return cls(
             settings,
             template,
@@ -91,7 +94,7 @@ class ConfigRevision:
             services=tuple(effective_service(each, settings.proxy) for each in services),
             check_requests=_check_requests(services, sampled),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
-            without_servers=variables(structure, settings.proxy, services, (), tls=settings.tls),
+            without_servers=replace(without_servers, dns_servers=_dns_servers(services)),
             ports=Ports(services),
             own_weights=frozenset(service.name for service in services if service.has_own_weights),
             is_adjusted=any(service.is_adjusted for service in services),
@@ -138,7 +141,15 @@ class ConfigRevision:
 
 def trial_of(settings: Settings) -> tuple[Variables, ...]:
     """Return the variables with which a template is tried against these settings."""
-    return trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
+    trial = trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
+    dns_servers = _dns_servers(settings.services)
+    return tuple(replace(each, dns_servers=dns_servers) for each in trial)
+
+
+def _dns_servers(services: Iterable[ServiceSettings]) -> tuple[str, ...]:
+    hosts = {each: host for service in services for each in service.static_servers if (host := static_host(each))}
+    followed = dns_names(hosts.values())
+    return tuple(sorted(endpoint for endpoint, host in hosts.items() if host in followed))
 
 
 def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int | None]]:

@@ -152,6 +152,7 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
             f"services.{key}": (any(getattr(each, key) for each in services), f"service.{key}")
             for key in ("sticky", "server_tls", "static_servers", "server_timeout_s", "tunnel_timeout_s")
         },
+        "services.sticky_name": (any(each.sticky_name for each in services), "service.sticky_name"),
     }
     for key, (is_set, word) in needs.items():
         if is_set and word not in source:

@@ -5,7 +5,7 @@ Pure, and fast to import: the rendering process imports this module instead of t
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from types import SimpleNamespace
@@ -53,7 +53,9 @@ class ServiceView:
     canary_percent: float | None
     weight: int
     static_servers: tuple[str, ...]
+    static_ids: Mapping[str, int]
     sticky: str | None
+    sticky_name: str
     protocol: str
     server_tls: ServerTlsView | None
     server_timeout_s: float | None
@@ -114,6 +116,8 @@ class Variables:
     wildcard_labels: tuple[int, ...]
     balancer: Balancer
     balancers: tuple[Balancer, ...]
+    dns_servers: tuple[str, ...] = ()
+    """The static servers whose names HAProxy's resolvers can follow."""
 
 
 PLACEHOLDER: Final = "rosterd:servers"

@@ -17,13 +17,16 @@ from rosterd.config.template_types import CheckView, ProxyView, Route, ServerTls
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
+from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
+from rosterd.policy.rules import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.parser import read_contents, without_sections
 from rosterd.proxy.config_text.state_file import with_server_state
 from rosterd.settings import WILDCARD, CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
 from rosterd.settings.routes import default_service
 from rosterd.settings.schema import effective_retries, effective_service
+from rosterd.settings.servers import static_name
 
 USUAL_LABELS = 4
 """Wildcards up to this number of labels behind `*.` come and go without another text of the configuration."""
@@ -209,6 +212,18 @@ def _defaults_name(service: ServiceSettings) -> str:
     return f"{service.mode}:{blake2b(repr(options).encode(), digest_size=4).hexdigest()}"
 
 
+def static_ids(endpoints: Iterable[str]) -> dict[str, int]:
+    """Return ids that depend on each endpoint alone, since an id is a server's place on the ring of `sticky`."""
+    ids, taken = {}, {WAIT_SERVER_ID}
+    for endpoint in sorted(endpoints):
+        name = static_name(endpoint)
+        place = free_id(name, lambda _: True) % RING_POSITIONS
+        # The lowest ids are those of sample servers.
+        ids[endpoint] = free_id(name, lambda number: number >= RING_POSITIONS and number not in taken, place)
+        taken.add(ids[endpoint])
+    return ids
+
+
 def _view(service: ServiceSettings) -> ServiceView:
     return ServiceView(
         name=service.name,
@@ -222,7 +237,9 @@ def _view(service: ServiceSettings) -> ServiceView:
         canary_percent=service.canary_percent,
         weight=service.weight,
         static_servers=service.static_servers,
+        static_ids=static_ids(service.static_servers),
         sticky=service.sticky,
+        sticky_name=service.sticky_name or service.name,
         protocol=service.protocol,
         server_tls=ServerTlsView(**dict(service.server_tls)) if service.server_tls else None,
         server_timeout_s=service.server_timeout_s,

@@ -92,6 +92,8 @@ class RunningServer:
     standby: bool = False
     """Its weight is 0 only while other servers take the traffic. The daemon sets this; HAProxy shows a drain."""
     rising: bool = False
+    unresolved: bool = False
+    """Its host name has no address. HAProxy shows that as maintenance."""
 
     @property
     def has_weight(self) -> bool:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from rosterd.errors import ConfigRefused, ProxyBinaryError
+from rosterd.proxy.config_text.state_file import INIT_ADDR
 from rosterd.proxy.runtime_api.master import parse_messages
 
 
@@ -88,6 +89,7 @@ async def _run(*command: str, directory: Path | None) -> tuple[int, str]:
                 stdout=write_end,
                 stderr=write_end,
                 process_group=0,
+                env={**os.environ, INIT_ADDR: "none"},
                 cwd=directory if directory is not None and os.access(directory, os.X_OK) else None,
             )
         )

@@ -20,14 +20,25 @@ import structlog
 from rosterd.errors import ConfigFileError, ProxyError, ProxyGarbled
 from rosterd.model import RunningServer
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.state_file import NO_HEALTH, known_down, new_server_rows, reads_server_state, servers_in
+from rosterd.proxy.config_text.state_file import (
+    NO_HEALTH,
+    kept_hosts,
+    known_down,
+    new_server_rows,
+    reads_server_state,
+    servers_in,
+    with_addresses,
+)
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import Processes, by_master
 from rosterd.proxy.runtime_api.responses import last_line
 from rosterd.proxy.runtime_api.servers_state import parse_servers_state
 from rosterd.system.event_loop import in_thread
+from rosterd.system.resolver import addresses_of
 
 log = structlog.get_logger(__name__)
+
+RESOLVE_WITHIN_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +60,8 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
     """
     is_read = reads_server_state(text, str(file.server_state))
     down, new, backends = NO_HEALTH, "", None
+    hosts = await in_thread(text.count("\n"), partial(kept_hosts, text)) if is_read else {}
+    resolved = await addresses_of(set(hosts.values()), RESOLVE_WITHIN_S)  # first, so that the health is fresh
     try:
         if processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
@@ -59,8 +72,9 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
     if not is_read:
         yield LastState(backends, 0)
         return
+    content = with_addresses(down + new, backends or {}, hosts, resolved)
     try:
-        yield LastState(backends, servers_in(down) if _write(file, down + new) else 0)
+        yield LastState(backends, servers_in(down) if _write(file, content) else 0)
     finally:
         _write(file, NO_HEALTH)
 

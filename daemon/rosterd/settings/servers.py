@@ -59,6 +59,22 @@ Sticky = Annotated[
 ]
 
 
+def _fit_cookie_name(name: str | None, info: ValidationInfo) -> str | None:
+    if name and info.data.get("sticky", "cookie") != "cookie":
+        raise ValueError('is for sticky = "cookie": set that, or leave this key out')
+    return name
+
+
+StickyName = Annotated[
+    Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")] | None,
+    Field(
+        description="Stands for the service's name in the name and the value of its sticky cookie. When you rename a "
+        "service, set it to the former name, and clients keep their servers"
+    ),
+    AfterValidator(_fit_cookie_name),
+]
+
+
 def _absolute(path: Path) -> Path:
     if not path.is_absolute():
         raise ValueError(f"'{path}' is relative, and HAProxy has its own working directory: begin it with /")
@@ -135,6 +151,12 @@ def static_name(endpoint: str) -> str:
     return endpoint.replace("[", "").replace("]", "")
 
 
+def static_host(endpoint: str) -> str | None:
+    """Return the host name of a static server; None if it has an address."""
+    host = endpoint.rpartition(":")[0]
+    return None if host.startswith("[") or host.replace(".", "").isdecimal() else host
+
+
 def _each_once(endpoints: tuple[str, ...]) -> tuple[str, ...]:
     if twice := [endpoint for endpoint, times in Counter(endpoints).items() if times > 1]:
         raise ValueError(f"{', '.join(twice)} is given twice: remove one")
@@ -145,8 +167,8 @@ StaticServers = Annotated[
     tuple[Annotated[str, Field(max_length=260), AfterValidator(_static_server)], ...],
     Field(
         max_length=MAX_STATIC_SERVERS,
-        description="Servers without a Serf agent, each as HOST:PORT. HAProxy resolves a name at each reload. With "
-        "this key, members serve only if `match` is given too",
+        description="Servers without a Serf agent, each as HOST:PORT. A name follows DNS, and keeps its last "
+        "address while it does not resolve. With this key, members serve only if `match` is given too",
     ),
     AfterValidator(_each_once),
 ]

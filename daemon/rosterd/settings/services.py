@@ -8,7 +8,15 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
-from rosterd.settings.servers import ServerProtocol, ServerTimeout, ServerTls, StaticServers, Sticky, TunnelTimeout
+from rosterd.settings.servers import (
+    ServerProtocol,
+    ServerTimeout,
+    ServerTls,
+    StaticServers,
+    Sticky,
+    StickyName,
+    TunnelTimeout,
+)
 from rosterd.settings.values import HostName, Port, PositiveSeconds, Seconds, Section, TagName, TagPattern, Word
 
 ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
@@ -304,6 +312,7 @@ class ServiceSettings(Section):
         "roundrobin", description="Load-balancing algorithm; only those that accept servers at run time"
     )
     sticky: Sticky = None
+    sticky_name: StickyName = None
     protocol: ServerProtocol = "h1"
     server_tls: ServerTls = None
     server_timeout_s: ServerTimeout = None

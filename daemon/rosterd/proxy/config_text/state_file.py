@@ -8,6 +8,7 @@ Without it, a new worker regards every server as up until a check has failed.
   maintenance of another origin: the configuration has those. Servers without a row start as they do without the file.
 - A server whose check is ignored has a row too, which keeps the check off: a new worker would take all such servers out
   with their first checks.
+- A static server with a host name has a row with its address, so that it needs no DNS to survive the reload.
 - A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
   fields, and so undo an edit of them.
 
@@ -28,6 +29,10 @@ from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
 from rosterd.proxy.config_text.parser import lines_with_options
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
+from rosterd.settings.servers import static_host
+
+INIT_ADDR = "ROSTERD_INIT_ADDR"
+"""The environment variable in the `init-addr` of static servers. Only `haproxy -c` gets it."""
 
 _AGENT_CHECK = "agent-check"
 _CHECKS = frozenset({"check", _AGENT_CHECK})
@@ -52,6 +57,8 @@ class CheckedServer:
     has_agent: bool
     starts_up: bool = False
     is_out: bool = False
+    kept_host: str = ""
+    """Its host name, if a reload hands over the address."""
 
 
 def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
@@ -68,7 +75,8 @@ def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
         checks = _checks(_default_checks(proxy.server_defaults), options)
         if not _CHECKS.isdisjoint(checks):
             is_out = "disabled" in checks or ("weight", "0") in pairwise(options)
-            server = CheckedServer(endpoint, _AGENT_CHECK in checks, _STARTS.isdisjoint(checks), is_out)
+            host = (static_host(endpoint) or "") if INIT_ADDR in line.text else ""
+            server = CheckedServer(endpoint, _AGENT_CHECK in checks, _STARTS.isdisjoint(checks), is_out, host)
             found.update(((line.section.name, name), server) for name in names)
     return found
 
@@ -264,6 +272,36 @@ def _host_and_port(endpoint: str) -> tuple[str, str]:
     """Split an endpoint into host and port; the port is 0, as HAProxy shows it, if the server has none."""
     host, colon, port = endpoint.rpartition("@")[2].rpartition(":")
     return (host.strip("[]"), port) if colon else (port, "0")
+
+
+# --- addresses of host names -------------------------------------------------------------------------------------
+
+
+def kept_hosts(text: str) -> Mapping[ServerKey, str]:
+    """Return the host name of each server whose address a reload hands over."""
+    servers = checked_servers(text) if INIT_ADDR in text else {}
+    return {key: server.kept_host for key, server in servers.items() if server.kept_host}
+
+
+def with_addresses(
+    content: str,
+    backends: Mapping[str, Mapping[str, RunningServer]],
+    hosts: Mapping[ServerKey, str],
+    resolved: Mapping[str, Sequence[str]],
+) -> str:
+    """Return a state file with the last address of each of `hosts`, unless its name has `resolved` to others."""
+    if not hosts:
+        return content
+    rows = {(words[1], words[3]): words for words in map(str.split, content.splitlines()[1:])}
+    for (backend, name), host in hosts.items():
+        server = backends.get(backend, {}).get(name)
+        if server is None or server.address is None:
+            continue
+        last = str(server.address)
+        addresses = resolved.get(host, (last,))
+        as_without_row = f"0 {backend} 0 {name} - {_RUNNING} 0 0 0 0 1 0 100 6 0 0 0 - {server.port} -"
+        rows.setdefault((backend, name), as_without_row.split())[4] = last if last in addresses else addresses[0]
+    return NO_HEALTH + "".join(f"{' '.join(words)}\n" for words in rows.values())
 
 
 # --- the configuration's lines ----------------------------------------------------------------------------------

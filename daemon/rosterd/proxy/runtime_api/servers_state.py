@@ -105,7 +105,8 @@ _HEALTH_COLUMNS = (*_STATE_COLUMNS, "srv_fqdn")
 
 # Bits of srv_admin_state. Maintenance: forced, inherited from a tracked server, without an address. Drain: forced,
 # inherited. 0x04 is not among them: the file had the server disabled, and the bit stays set after `enable server`.
-_MAINT_BITS = 0x01 | 0x02 | 0x20
+_UNRESOLVED = 0x20
+_MAINT_BITS = 0x01 | 0x02 | _UNRESOLVED
 _DRAIN_BITS = 0x08 | 0x10
 
 # Bits that a server inherits from the server that it tracks (`track`), and loses when that server loses them.
@@ -276,6 +277,7 @@ def _server(row: Mapping[str, str]) -> RunningServer:
         disabled_in_file=state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
         check_failure=failure,
         rising=op_state == _STOPPED and only_check_decides and not failure,
+        unresolved=bool(admin_bits & _UNRESOLVED),
     )
 
 
