@@ -64,8 +64,9 @@ OPENING: Final = """\
 One TOML file: `--settings FILE`, the variable `ROSTERD_SETTINGS`, or `/etc/rosterd/rosterd.toml` where it exists.
 Without a file every key has its default.
 
-- Each key is also an environment variable, `ROSTERD_SECTION__KEY`, which takes precedence over the file. Lists and
-  tables are given as JSON: `ROSTERD_SERF__SEEDS='["10.0.0.1", "web.example.org:7946"]'`.
+- Each key is also an environment variable, `ROSTERD_SECTION__KEY`, which takes precedence over the file. A list is
+  given with commas, `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`, or as JSON. The services are JSON:
+  `ROSTERD_SERVICES='[{"name": "app", "port": 8080}]'`.
 - Unknown keys, and variables that name no section, are refused. All mistakes are reported together, each with its key;
   `rosterd check` does that without starting anything.
 - [Keys of earlier releases](upgrade.md#renamed) still work, with a warning. `version = 1` at the top of the file is

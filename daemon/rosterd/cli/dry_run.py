@@ -83,9 +83,9 @@ from rosterd.reconcile.planning.diff import PlanningContext
 from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
 from rosterd.serf.rpc import gossip_encryption
-from rosterd.settings import ServiceSettings, Settings, ignored_variables
+from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
 from rosterd.system.file_reader import FilesHang, read_within
-from rosterd.system.files import label_of, opened, read_all
+from rosterd.system.files import label_of, not_utf8, opened, read_all
 from rosterd.system.network import read_addresses
 from rosterd.weights.effective import Facts, weigh
 
@@ -380,7 +380,7 @@ def _read_members(file: str) -> str:
     except OSError as error:
         raise MembersFileError(f"{label_of(file)}: cannot be read: {error.strerror}") from error
     except UnicodeDecodeError as error:
-        raise MembersFileError(f"{label_of(file)}: is not UTF-8 (byte {error.start}): save it as UTF-8") from error
+        raise MembersFileError(f"{label_of(file)}: {not_utf8(error)}") from error
 
 
 def _addresses(of_agent: str | None) -> frozenset[Address]:
@@ -477,7 +477,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     revision.check_rules()
     check_against_daemon(revision)
     warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
-    warnings += ignored_lines(revision.template)
+    warnings += (*ignored_lines(revision.template), *doubtful_values(loaded.services))
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)

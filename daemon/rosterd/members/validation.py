@@ -178,6 +178,11 @@ def _check_tags(tags: Mapping[bytes, bytes], service: TaggedService) -> None:
     for tag, pattern in service.tags.items():
         raw = tags.get(tag.encode())
         if raw is not None and not _fits(raw.decode("ascii", "replace"), pattern):
+            if not VALUE.fullmatch(raw.decode("ascii", "replace")):
+                raise _InvalidField(
+                    f"tag {tag} {_shown(raw)} must be 1 to 64 letters, digits, '.', '_', ':', '/' or '-', since "
+                    f"services.tags of {service.name} gives it to the template"
+                )
             raise _InvalidField(
                 f"tag {tag} {_shown(raw)} does not match {pattern}, from services.tags of {service.name}"
             )

@@ -21,6 +21,7 @@ from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBacken
 from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
+from rosterd.settings.values import STORED
 
 Json: TypeAlias = Any
 State: TypeAlias = dict[str, dict[str, Json]]
@@ -240,13 +241,13 @@ def inputs_of(state: State, now: float) -> Inputs:
         history=dict(_history(state.get("history", {}))),
         answered=dict(pairs("answered")) if facts["knows_answered"] else None,
     )
-    services = tuple(ServiceSettings.model_validate(service) for service in settings["services"])
+    services = tuple(ServiceSettings.model_validate(service, context=STORED) for service in settings["services"])
     rules = TagRules.of(services)
     return Inputs(
         Table({name: _entry_of(name, row, rules) for name, row in state.get("members", {}).items()}),
         services,
         view,
-        PolicySettings.model_validate(settings["policy"]),
+        PolicySettings.model_validate(settings["policy"], context=STORED),
         now,
     )
 

@@ -9,9 +9,8 @@ import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
-from json import JSONDecodeError
 from pathlib import Path
-from typing import Any, Final, TypeVar, get_args, get_origin
+from typing import TYPE_CHECKING, Any, TypeVar, get_args, get_origin
 
 from pydantic import BaseModel, ValidationError
 
@@ -21,26 +20,15 @@ from rosterd.paths import ENV_PREFIX, SETTINGS_VARIABLE
 from rosterd.settings.schema import Settings
 from rosterd.settings.sections import AdminSettings, PolicySettings
 from rosterd.settings.services import ServiceSettings
-from rosterd.system.files import MAX_SETTINGS_BYTES, parse_json, parse_toml, read_text
+from rosterd.settings.values import STORED
+from rosterd.settings.wording import reason_of
+from rosterd.system.files import MAX_SETTINGS_BYTES, not_utf8, parse_json, parse_toml, read_text
+
+if TYPE_CHECKING:
+    from pydantic_core import ErrorDetails
 
 Location = tuple[int | str, ...]
 """The path of a key in pydantic's errors: `("services", 0, "check", "path")`."""
-
-_SECTION, _LIST = "Input should be a valid dictionary or instance of", "Input should be a valid tuple"
-_NUMBER_WANTED, _INTEGER_WANTED = "Input should be a valid number", "Input should be a valid integer"
-_EXTRA = "Extra inputs are not permitted"
-_WORDS: Final = {
-    _EXTRA: "there is no such key",
-    _LIST: 'it is a list, such as ["a", "b"]',
-    "Input should be a valid dictionary": 'it is a table, such as { role = "backend" }',
-    "Input should be a valid boolean": "it is true or false",
-    _NUMBER_WANTED: "it is a number without a unit",
-    _INTEGER_WANTED: "it is a whole number without a unit",
-}
-"""Pydantic's messages up to their first comma, reworded in the terms of a settings file."""
-
-_UNITS: Final = {"s": ": write seconds, such as 600 for 10 minutes", "percent": ": write 5 for 5%"}
-"""Remedies for a number, by the last word of its key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,21 +39,14 @@ class Mistakes:
     content: Mapping[str, Any] = field(default_factory=dict)
     variables: frozenset[str] = frozenset()
 
-    def sentence(self, location: Location, message: str) -> str:
-        """Return the message for one validation error; it begins with the key."""
-        location = self._as_given(location)
+    def sentences(self, error: ValidationError, *section: str) -> list[str]:
+        """Return a message for each mistake, which begins with its key. `section` is the part that was validated."""
+        return [self._sentence((*section, *each["loc"]), each) for each in error.errors()]
+
+    def _sentence(self, location: Location, error: ErrorDetails) -> str:
+        location = self._as_given(location[:-2] if location[-1:] == ("[key]",) else location)
         key = _written(location)
-        text = message.removeprefix("Value error, ")
-        if text == _EXTRA:
-            text = f"{_WORDS[_EXTRA]}{self._nearest(location)}"
-        elif text.startswith(_SECTION):
-            text = "it is a section of keys"
-        elif key == "services" and text == _LIST:
-            text = "it is a list of sections: write [[services]], in two brackets"
-        else:
-            is_number = text.startswith((_NUMBER_WANTED, _INTEGER_WANTED))
-            remedy = _UNITS.get(key.rpartition("_")[2], "") if is_number and not key.endswith("_per_s") else ""
-            text = _WORDS.get(text.partition(",")[0], text) + remedy
+        text = reason_of(error, key) + (self._nearest(location) if error["type"] == "extra_forbidden" else "")
         places = ", ".join(self._places(location))
         return f"{key}{places and f' ({places})'}: {text}" if key else text
 
@@ -207,7 +188,7 @@ def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
     """Return the settings that variables give, in the form of a parsed settings file.
 
     Raises:
-        SettingsError: with each variable of a list, a table or a section that is not JSON.
+        SettingsError: with each variable of a list or a section that cannot be parsed.
     """
     merged: dict[str, Any] = {}
     problems = []
@@ -216,10 +197,9 @@ def from_variables(variables: Mapping[str, str]) -> dict[str, Any]:
         if not variable.upper().startswith(ENV_PREFIX) or section not in Settings.model_fields:
             continue
         try:
-            value = parse_json(text) if _is_json(section, key) else text
+            value = _value_of(section, key, text)
         except ValueError as error:
-            cause = "" if isinstance(error, JSONDecodeError) else f": {error}"
-            problems.append(f"{variable}: is not JSON, in which lists, tables and sections are given{cause}")
+            problems.append(f"{variable}: {error}")
             continue
         merged = overridden(merged, {section: {key: value} if key else value})
     if problems:
@@ -241,12 +221,41 @@ def variable_of(key: str) -> str:
     return f"{ENV_PREFIX}{key.replace('.', '__').upper()}"
 
 
-def _is_json(section: str, key: str) -> bool:
-    """Return True for a section as a whole, and for a key whose value is a list."""
-    model = Settings.model_fields[section].annotation
-    if not key or not (isinstance(model, type) and issubclass(model, BaseModel)):
-        return True
-    return key in model.model_fields and _is_list(model.model_fields[key].annotation)
+_JSON_LIST = re.compile(r"\s*(null\s*$|[{\"']|\[(?![0-9A-Fa-f.]*:))")
+"""Begins what is meant as JSON; `[fd00::1]:7946` is not."""
+
+
+def _value_of(section: str, key: str, text: str) -> object:
+    """Parse a variable: JSON for a section, JSON or items with commas for a list, and else the text itself."""
+    model = _model_in(Settings.model_fields[section].annotation)
+    if section == "services" and key:
+        raise ValueError("""services have one variable for all: write ROSTERD_SERVICES='[{"name": "app"}]'""")
+    if not key:
+        return _json(text, '[{"name": "app"}]' if section == "services" else '{"key": "value"}')
+    if model is None or key not in model.model_fields or not _is_list(model.model_fields[key].annotation):
+        return text
+    if _JSON_LIST.match(text):
+        return _json(text, '["a", "b"], or a,b without brackets and quotes')
+    # An empty variable is often one that a script forgot to set, and an empty `policy.networks` allows all.
+    if not (items := text.replace(",", " ").split()):
+        raise ValueError("is empty: write [] for an empty list, or unset the variable")
+    return items
+
+
+def _json(text: str, example: str) -> object:
+    try:
+        return parse_json(text, _without_repeats)
+    except ValueError as error:
+        raise ValueError(f"is not JSON: {error}; the form is {example}") from error
+
+
+def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """JSON's parser would silently keep the last value of a key."""
+    table = dict(pairs)
+    for key, value in pairs:
+        if table[key] != value:
+            raise ValueError(f"the key {key!r} has two values in one object: remove one")
+    return table
 
 
 def _is_list(kind: object) -> bool:
@@ -275,8 +284,7 @@ def load(path: Path | None) -> Settings:
     except SettingsError as error:
         problems = [*error.problems, *problems]
     except ValidationError as error:
-        mistakes = Mistakes(path, given, frozenset(os.environ))
-        problems += [mistakes.sentence(problem["loc"], problem["msg"]) for problem in error.errors()]
+        problems += Mistakes(path, given, frozenset(os.environ)).sentences(error)
     else:
         if not problems:
             return _with_old_event_names(settings) if has_old_keys else settings
@@ -305,11 +313,11 @@ def _with_old_event_names(settings: Settings) -> Settings:
 
 def load_admin(path: Path | None) -> AdminSettings:
     """Read the section `admin` alone, whatever the mistakes in others; SettingsError if that section is invalid."""
+    given = _read_toml(path)
     try:
-        admin = overridden(_read_toml(path), from_variables(os.environ)).get("admin", {})
-        return AdminSettings.model_validate(admin)
+        return AdminSettings.model_validate(overridden(given, from_variables(os.environ)).get("admin", {}))
     except ValidationError as error:
-        raise SettingsError((f"admin: {error}",)) from error
+        raise SettingsError(tuple(Mistakes(path, given, frozenset(os.environ)).sentences(error, "admin"))) from error
 
 
 def _read_toml(path: Path | None) -> dict[str, Any]:
@@ -324,7 +332,7 @@ def _read_toml(path: Path | None) -> dict[str, Any]:
     except OSError as error:
         raise SettingsError((f"{path}: cannot be read: {error.strerror}",)) from error
     except UnicodeDecodeError as error:
-        raise SettingsError((f"{path}: is not UTF-8 (byte {error.start})",)) from error
+        raise SettingsError((f"{path}: {not_utf8(error)}",)) from error
     except ValueError as error:  # also for a number that Python refuses
         raise SettingsError((f"{path}: is not TOML: {error}",)) from error
     if problem := compat.version_error(content.pop("version", None)):
@@ -376,7 +384,6 @@ def _with_value(section: SectionT, name: str, key: str, text: str) -> SectionT:
         value = text
     fields = {field: getattr(section, field) for field in type(section).model_fields}
     try:
-        return type(section)(**{**fields, key: value})
+        return type(section).model_validate({**fields, key: value}, context=STORED)
     except ValidationError as error:
-        problems = tuple(Mistakes().sentence((name, *each["loc"]), each["msg"]) for each in error.errors())
-        raise SettingsError(problems) from None
+        raise SettingsError(tuple(Mistakes().sentences(error, name))) from None

@@ -64,9 +64,9 @@ class Settings(Section):
 
     def _problems_between_services(self) -> Iterator[str]:
         if not self.services:
-            yield "there is none"
+            yield "there is none: add a section [[services]], or leave the key out"
         if twice := _repeated(service.name for service in self.services):
-            yield f"the name {', '.join(twice)} is given twice"
+            yield f"the name {', '.join(twice)} is given twice: rename one"
         for each in (each for each in self.services if each.wait_for_server_s):
             if (self.proxy.retries if each.retries is None else each.retries) == 0:
                 yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
@@ -80,7 +80,9 @@ class Settings(Section):
             others: dict[str, int] = {}
             for at in bind_endpoints(text):
                 others.setdefault(owners.setdefault(at, key), at[1])
-            yield from (f"{key}: port {port} is {other}'s" for other, port in others.items() if other != key)
+            yield from (
+                f"{key}: port {port} is {other}'s: choose another one" for other, port in others.items() if other != key
+            )
 
 
 def _repeated(words: Iterable[str]) -> list[str]:

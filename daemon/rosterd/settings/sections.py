@@ -21,7 +21,10 @@ from rosterd.paths import (
     UNIX_PREFIX,
 )
 from rosterd.settings.values import (
+    Bind,
     Chroot,
+    Countable,
+    Directory,
     FileName,
     FilePath,
     HostPort,
@@ -87,7 +90,7 @@ class SerfSettings(Section):
         if file is None:
             return key
         if key is not None:
-            raise ValueError("auth_key and auth_key_file exclude each other")
+            raise ValueError("auth_key and auth_key_file exclude each other: remove one")
         return _read_secret(file)
 
     @field_validator("auth_key")
@@ -104,7 +107,7 @@ def _read_secret(path: Path) -> SecretStr:
     except OSError as error:
         raise ValueError(f"auth_key_file {path} cannot be read: {error.strerror}") from error
     except UnicodeDecodeError:
-        raise ValueError(f"auth_key_file {path} is not UTF-8") from None  # the cause would quote a byte of the key
+        raise ValueError(f"auth_key_file {path} is not UTF-8: save it as UTF-8") from None  # hides the key
     if not secret:
         raise ValueError(f"auth_key_file {path} is empty")
     return SecretStr(secret)
@@ -182,7 +185,7 @@ class PolicySettings(Section):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.max_hold_s < self.hold_s:
-            raise ValueError("max_hold_s is less than hold_s")
+            raise ValueError(f"max_hold_s ({self.max_hold_s:g}) is less than hold_s ({self.hold_s:g}): raise it")
         return self
 
 
@@ -208,7 +211,7 @@ class ProxySettings(Section):
         STATE / "haproxy.cfg", description="The configuration file that rosterd writes for HAProxy"
     )
     template_file: FilePath = Field(ETC / "haproxy.cfg.j2", description="The template of the configuration file")
-    state_dir: Path = Field(
+    state_dir: Directory = Field(
         STATE, description="The directory of the last known good configuration and template, and of the flight recorder"
     )
     master_socket: FilePath = Field(RUN / "master.sock", description="HAProxy's master socket (-S)")
@@ -221,8 +224,8 @@ class ProxySettings(Section):
         "HAProxy 3.4 on). The worker then looks for syslog_socket inside it; without the socket there, the access log "
         "is lost",
     )
-    http_bind: Word = Field(":80", description="Addresses that accept traffic, [address]:port, separated by commas")
-    stats_bind: Word = Field(":1936", description="Address of HAProxy's statistics page (path /)")
+    http_bind: Bind = Field(":80", description="Addresses that accept traffic, [address]:port, separated by commas")
+    stats_bind: Bind = Field(":1936", description="Address of HAProxy's statistics page (path /)")
     runtime_bind: LoopbackBind | None = Field(
         None,
         description="HAProxy's runtime API over TCP, such as 127.0.0.1:9999, on loopback only; empty turns it off. "
@@ -238,7 +241,9 @@ class ProxySettings(Section):
         description="A file with the response that clients get while a service has no server: a complete HTTP message, "
         "with status line and headers",
     )
-    maxconn: int | None = Field(None, ge=1, description="Maximum number of connections; if empty, HAProxy computes it")
+    maxconn: Annotated[int, Field(ge=1), Countable] | None = Field(
+        None, description="Maximum number of connections; if empty, HAProxy computes it"
+    )
     retry_on: Literal["safe", "all", "none"] = Field(
         "safe",
         description="Which requests HAProxy retries on another server after the first one failed: those with a safe "
@@ -409,7 +414,7 @@ class TlsSettings(Section):
         description="The file or subfolder in `certificates` for clients that request no host name, or one without a "
         "certificate. If empty, the first valid one by name, `*.pem` before others",
     )
-    bind: Word = Field(":443", description="Addresses that accept HTTPS, [address]:port, separated by commas")
+    bind: Bind = Field(":443", description="Addresses that accept HTTPS, [address]:port, separated by commas")
     min_version: Literal["1.2", "1.3"] = Field("1.2", description="Minimum version of TLS")
     redirect: bool = Field(
         True,

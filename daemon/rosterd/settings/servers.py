@@ -12,7 +12,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 
-from rosterd.settings.values import PathWord, PlainHostName, PositiveSeconds, Section, split_host_port
+from rosterd.settings.values import PathWord, PlainHostName, PositiveSeconds, Section, plain_name, split_host_port
 
 GRPC_CHECK_PATH: Final = "/grpc.health.v1.Health/Check"
 """A gRPC server may reset or ignore a GET, but responds to any call, even one that it does not implement."""
@@ -66,7 +66,7 @@ def _fit_cookie_name(name: str | None, info: ValidationInfo) -> str | None:
 
 
 StickyName = Annotated[
-    Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")] | None,
+    Annotated[str, AfterValidator(plain_name)] | None,
     Field(
         description="Stands for the service's name in the name and the value of its sticky cookie. When you rename a "
         "service, set it to the former name, and clients keep their servers"

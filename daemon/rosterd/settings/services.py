@@ -17,7 +17,21 @@ from rosterd.settings.servers import (
     StickyName,
     TunnelTimeout,
 )
-from rosterd.settings.values import HostName, Port, PositiveSeconds, Seconds, Section, TagName, TagPattern, Word
+from rosterd.settings.values import (
+    Bind,
+    Countable,
+    HostName,
+    Port,
+    PositiveSeconds,
+    Seconds,
+    Section,
+    TagName,
+    TagPattern,
+    Word,
+    check_host_length,
+    plain_name,
+    unless_stored,
+)
 
 ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
 """The values of the tag `prefer`, unless `tags` has another expression for it."""
@@ -72,8 +86,14 @@ SpillBelow = Annotated[
 ]
 
 
+def _one_zone(zone: str) -> str:
+    if not re.fullmatch(ANY_VALUE, zone):
+        raise ValueError(f"{zone[:80]!r} is not one zone: write 1 to 64 letters, digits, '.', '_', ':', '/' and '-'")
+    return zone
+
+
 SpillPriority = Annotated[
-    tuple[Word, ...],
+    tuple[Annotated[Word, unless_stored(_one_zone)], ...],
     Field(
         description="The order in which other zones get the traffic that the balancer's own zone cannot take, such as "
         '["eu-2", "us-1"]; zones that are not named come last. Empty orders them by the round-trip times that Serf '
@@ -142,6 +162,16 @@ def _with_preferred(tags: Mapping[str, str], info: ValidationInfo) -> Mapping[st
 Tags = Annotated[Mapping[TagName, TagPattern], AfterValidator(_with_preferred)]
 
 
+def _literal(text: str) -> str:
+    """Return a name or value of `match` without surrounding whitespace, as members' tags are read."""
+    if "*" in text:
+        raise ValueError(f"{text[:80]!r} has a wildcard, but tags are compared as they are: write one exact value")
+    return text.strip()
+
+
+_MatchText = Annotated[str, unless_stored(_literal)]
+
+
 def _refuse_without_weights(balance: str, info: ValidationInfo) -> str:
     needed_by = [key for key in ("prefer", "slow_start_s", "error_limit") if info.data.get(key)]
     if balance == "first" and needed_by:
@@ -184,6 +214,7 @@ def _check_path(path: str) -> str:
 
 
 def _check_host(host: str) -> str:
+    check_host_length(host.partition(":")[0])
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?", host):
         raise ValueError(f"{host[:80]!r} is not a host name: write it without scheme and path, as in shop.example.org")
     return host
@@ -211,7 +242,19 @@ def _path_prefix(path: str) -> str:
     return path.rstrip("/") or "/"
 
 
-PathPrefix = Annotated[str, Field(max_length=255), AfterValidator(_path_prefix)]
+def _one_literal_prefix(path: str) -> str:
+    """A comma or a colon may be part of a path, as in /maps/@1,2 and /jobs:run, but not in these places."""
+    if re.search(r",\s*(/|$)", path):
+        raise ValueError(f"{path!r} is not one prefix")
+    if found := re.search(r"/(:[A-Za-z_]\w*\??|\{.*\}|<.*>|\[.*\])(/|$)", path):
+        raise ValueError(
+            f"{path!r} has the parameter {found[1]}, but a prefix is literal: write "
+            f'"{path[: found.start()] or "/"}", which matches every path below it'
+        )
+    return path
+
+
+PathPrefix = Annotated[str, Field(max_length=255), unless_stored(_one_literal_prefix), AfterValidator(_path_prefix)]
 
 
 class CheckSettings(Section):
@@ -267,18 +310,22 @@ class ServiceSettings(Section):
     """One service: which members serve, and how. Its name is that of the HAProxy backend."""
 
     # The order matters: a validator sees only the keys above its own.
-    name: str = Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", description="Name of the backend")
+    name: Annotated[str, AfterValidator(plain_name)] = Field(
+        description="Name of the backend: up to 64 letters, digits, `.`, `_` and `-`"
+    )
     mode: Literal["http", "tcp"] = Field(
         "http", description="Protocol: HTTP, on the port that all HTTP services share; or any other protocol over TCP"
     )
-    bind: Word | None = Field(
+    bind: Bind | None = Field(
         None,
         validate_default=True,
         description="Addresses that accept the clients of a TCP service, [address]:port, separated by commas; "
         "required with mode tcp",
     )
     static_servers: StaticServers = ()
-    match: Mapping[str, str] = Field({"role": "backend"}, description="Tags that a member must have to serve")
+    match: Mapping[_MatchText, _MatchText] = Field(
+        {"role": "backend"}, description="Tags that a member must have to serve, each with one exact value"
+    )
     prefer: Preference = None
     spill_below: SpillBelow = DEFAULT_SPILL_BELOW
     spill_priority: SpillPriority = ()
@@ -317,8 +364,8 @@ class ServiceSettings(Section):
     server_tls: ServerTls = None
     server_timeout_s: ServerTimeout = None
     tunnel_timeout_s: TunnelTimeout = None
-    server_maxconn: int | None = Field(
-        None, ge=1, description="Maximum number of concurrent connections to one server; the rest queue"
+    server_maxconn: Annotated[int, Field(ge=1), Countable] | None = Field(
+        None, description="Maximum number of concurrent connections to one server; the rest queue"
     )
     retry_on: Literal["safe", "all", "none"] | None = Field(
         None, description="Which requests are retried on another server; the default is `proxy.retry_on`"
@@ -437,9 +484,9 @@ class ServiceSettings(Section):
     @classmethod
     def _refuse_frontends(cls, name: str) -> str:
         if name in {"traffic", "stats"}:
-            raise ValueError(f"{name} is the name of a frontend")
+            raise ValueError(f"{name} is the name of a frontend: choose another one")
         if name == ACME_BACKEND:
-            raise ValueError(f"{name} is the name of the backend for tls.acme_challenge")
+            raise ValueError(f"{name} is the name of the backend for tls.acme_challenge: choose another one")
         return name
 
     # Each key has its own validator, so that all mistakes are reported with their keys. Without a valid mode, that is
@@ -515,5 +562,5 @@ class ServiceSettings(Section):
     def _fit_check(cls, check: CheckSettings, info: ValidationInfo) -> CheckSettings:
         mode = str(info.data.get("mode"))
         if unfit := [key for key in _FOREIGN_TO_CHECK.get(mode, ()) if key in check.model_fields_set]:
-            raise ValueError(f"a check with mode {mode} has no {' and no '.join(unfit)}")
+            raise ValueError(f"a check with mode {mode} has no {' and no '.join(unfit)}: remove it, or change mode")
         return check

@@ -7,12 +7,13 @@ a duration is positive where 0 would mean no limit.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, Final, get_args
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo, field_validator
 
 from rosterd.model import Endpoint
 from rosterd.paths import UNIX_PREFIX
@@ -24,6 +25,50 @@ class Section(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
 
+    @field_validator("*", mode="before")
+    @classmethod
+    def _refuse_misreading(cls, value: object, info: ValidationInfo) -> object:
+        """Refuse what pydantic would convert to something that was not meant. `false` for 0 means off, and stays."""
+        types = _types_of_key(cls, info.field_name)
+        items = value if isinstance(value, list) else [value]
+        if types & {int, float} and any(item is True for item in items):
+            raise ValueError("it is a number, not a switch: write the number instead of true")
+        if Path in types and isinstance(value, str):
+            _check_typed_path(value)
+        return value
+
+
+@cache
+def _types_of_key(section: type[Section], key: str) -> frozenset[type]:
+    return frozenset(_types_in(section.model_fields[key].annotation))
+
+
+def _types_in(annotation: object) -> Iterator[type]:
+    if isinstance(annotation, type):
+        yield annotation
+    for inner in get_args(annotation):
+        yield from _types_in(inner)
+
+
+def _check_typed_path(text: str) -> None:
+    if text.startswith(("~", "$")):
+        raise ValueError(f"{text[:80]!r}: neither ~ nor variables are expanded: write the full path")
+    if text != text.strip() or text.startswith(('"', "'")) or "\0" in text:
+        raise ValueError("holds a blank, a quote or a control character that is not part of a path: remove it")
+
+
+STORED: Final = {"is_stored": True}
+"""The context of validation for settings from a recording."""
+
+
+def unless_stored(check: Callable[[Any], object]) -> AfterValidator:
+    """Return a validator for a rule that a release did not have. Its recordings open with the values that it used."""
+
+    def validate(value: object, info: ValidationInfo) -> object:
+        return value if info.context == STORED else check(value)
+
+    return AfterValidator(validate)
+
 
 Seconds = Annotated[float, Field(ge=0, le=86400)]
 
@@ -32,6 +77,26 @@ PositiveSeconds = Annotated[float, Field(ge=0.001, le=86400)]
 "no limit" or refuses it."""
 
 Port = Annotated[int, Field(ge=1, le=65535)]
+
+MAX_CONNECTIONS = 2**31 - 1
+
+
+def _countable(connections: int) -> int:
+    if connections > MAX_CONNECTIONS:
+        raise ValueError(f"must be at most {MAX_CONNECTIONS:,}: HAProxy would read a larger number as another one")
+    return connections
+
+
+Countable = unless_stored(_countable)
+"""A number of connections that fits HAProxy's 32-bit integer."""
+
+MAX_HOST_NAME = 253
+
+
+def check_host_length(name: str) -> None:
+    if len(name) > MAX_HOST_NAME:
+        raise ValueError(f"has {len(name):,} characters, and the limit of a host name is {MAX_HOST_NAME}: shorten it")
+
 
 MAX_SERVICES = 10_000
 
@@ -51,7 +116,7 @@ def split_host_port(text: str) -> tuple[str, int]:
     host, colon, port = text.rpartition(":")
     bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
     if not colon or not _is_host(bare, in_brackets=bare != host) or not re.fullmatch(r"[0-9]{1,5}", port):
-        raise ValueError(f"'{text}' is not host:port")
+        raise ValueError(f"'{text}' is not host:port: write both, without a scheme, as in 127.0.0.1:80 or [::1]:80")
     if not 1 <= int(port) <= 65535:
         raise ValueError(f"'{text}': the port is not from 1 to 65535")
     return bare, int(port)
@@ -67,7 +132,7 @@ def _is_host(text: str, *, in_brackets: bool) -> bool:
 def _one_word(value: str) -> str:
     """Reject characters that would end a word or a line in HAProxy's configuration."""
     if re.search(r"[\s\"'#\\]", value) or not value.isprintable():
-        raise ValueError("holds a blank, a quote, '#', a backslash or a control character")
+        raise ValueError("holds a blank, a quote, '#', a backslash or a control character: write it without them")
     return value
 
 
@@ -103,9 +168,29 @@ Word = Annotated[str, Field(min_length=1, max_length=255), AfterValidator(_one_w
 """Text that is safe as one word of HAProxy's configuration."""
 
 
+def _bind(value: str) -> str:
+    for part in value.split(","):
+        if re.fullmatch(r"[0-9]+(-[0-9]+)?", part):
+            raise ValueError(f"{part} is a port without its colon: write :{part} for every address")
+    return value
+
+
+Bind = Annotated[Word, unless_stored(_bind)]
+"""The addresses of a `bind` line. HAProxy has many forms, and checks them itself."""
+
+
+def _directory(value: object) -> object:
+    if value == "":
+        raise ValueError("is empty: write a directory, or . for the working directory")
+    return value
+
+
+Directory = Annotated[Path, BeforeValidator(_directory)]
+
+
 def _file(value: Path) -> Path:
     if not value.name:
-        raise ValueError("names no file")
+        raise ValueError("names no file: write its path")
     return value
 
 
@@ -137,7 +222,7 @@ PathWord = Annotated[FilePath, AfterValidator(_path_word)]
 
 def _absolute(value: Path) -> Path:
     if not value.is_absolute():
-        raise ValueError("is not absolute, and HAProxy would take it for a host name")
+        raise ValueError("is not absolute, and HAProxy would take it for a host name: begin it with /")
     return value
 
 
@@ -157,8 +242,12 @@ Chroot = Annotated[Word, AfterValidator(_auto_or_absolute)]
 
 def _loopback(value: str) -> str:
     host, _ = split_host_port(value)
-    if not ip_address(host).is_loopback:
-        raise ValueError(f"'{value}' is not on loopback, and every client of it controls HAProxy")
+    try:
+        is_loopback = ip_address(host).is_loopback
+    except ValueError:
+        raise ValueError(f"'{value}' has a name: write an address, such as 127.0.0.1:9999") from None
+    if not is_loopback:
+        raise ValueError(f"'{value}' is not on loopback, and every client of it controls HAProxy: write 127.0.0.1")
     return value
 
 
@@ -192,7 +281,8 @@ def _host_name(value: str) -> str:
         raise ValueError(f"'{value}': a wildcard is a first label alone, such as *.example.org")
     if name.endswith("."):
         raise ValueError(f"'{value}' ends with a dot, and clients send none: leave it out")
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}", name):
+    check_host_length(name)
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", name):
         raise ValueError(
             f"'{value}' is not a host name as clients send it, without a port, such as www.example.org or *.example.org"
         )
@@ -216,7 +306,7 @@ def _tag_pattern(value: str) -> str:
     if not _PATTERN.fullmatch(value):
         raise ValueError(f"'{value}' is not made of letters, classes such as [a-z0-9-], repetitions and '|' alone")
     if len(_REPEAT.findall(value)) > MAX_REPEATS:
-        raise ValueError(f"'{value}' has more than {MAX_REPEATS} repetitions (*, +, ?, {{m,n}})")
+        raise ValueError(f"'{value}' has more than {MAX_REPEATS} repetitions (*, +, ?, {{m,n}}): simplify it")
     try:
         re.compile(value, re.ASCII)
     except re.error as error:
@@ -228,8 +318,17 @@ TagPattern = Annotated[str, Field(max_length=200), AfterValidator(_tag_pattern)]
 
 
 def _tag_name(value: str) -> str:
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", value) or hasattr(dict, value):
-        raise ValueError(f"'{value}' cannot be the name of a tag in templates")
+    if hasattr(dict, value):
+        raise ValueError(f"'{value}' cannot be the name of a tag in templates: choose another one")
+    return plain_name(value)
+
+
+def plain_name(value: str) -> str:
+    """Accept the name of a service or a tag."""
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", value):
+        raise ValueError(
+            f"{value[:80]!r} is not a name: write 1 to 64 letters, digits, '.', '_' and '-', a letter or digit first"
+        )
     return value
 
 
@@ -239,7 +338,8 @@ TagName = Annotated[str, AfterValidator(_tag_name)]
 
 def _plain_host_name(value: str) -> str:
     value = as_clients_send(value)
-    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}", value):
+    check_host_length(value)
+    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]*", value):
         raise ValueError(f"'{value}' is not a host name without a port, such as balancer or www.example.org")
     return value
 

@@ -20,6 +20,7 @@ import unicodedata
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias, cast
 
@@ -32,14 +33,20 @@ MAX_JSON_TOKENS = 4_000_000
 """Brackets, commas and colons in one document. Each costs up to 100 bytes when parsed, which size alone hides."""
 
 
-def decoded(content: bytes) -> str:
+def decoded(content: bytes, errors: str = "strict") -> str:
     """Return the text without its byte order mark, with Unix line breaks. Raises UnicodeDecodeError."""
-    return io.StringIO(content.decode(_encoding(content)), newline=None).read()
+    return io.StringIO(content.decode(_encoding(content), errors), newline=None).read()
 
 
 def _encoding(start: bytes) -> str:
     is_utf16 = len(start) > 2 and start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return "utf-16" if is_utf16 else "utf-8-sig"
+
+
+def not_utf8(error: UnicodeDecodeError) -> str:
+    """Return the place and the remedy for a file that `decoded` refuses, without quoting it."""
+    line = error.object.count(b"\n", 0, error.start) + 1
+    return f"is not UTF-8 (line {line}): save it as UTF-8"
 
 
 def too_large(max_bytes: int, what: str = "it") -> OSError:
@@ -83,11 +90,41 @@ def read_lines(stream: io.BufferedReader, max_bytes: int, max_line: int) -> Iter
             yield line
 
 
-def parse_json(text: str) -> Any:  # noqa: ANN401  any JSON value
-    """Return the value of a JSON document. Raises ValueError, also if it is too complex to parse."""
+def parse_json(text: str, make_object: Callable[[list[tuple[str, Any]]], object] | None = None) -> Any:  # noqa: ANN401  any JSON value
+    """Return the value of a JSON document. Raises ValueError with place and cause, also if it is too complex."""
     if len(text) > MAX_JSON_TOKENS and sum(map(text.count, "[{,:")) > MAX_JSON_TOKENS:
         raise ValueError(f"it has more than {MAX_JSON_TOKENS:,} keys and values")
-    return _shallow(json.loads, text)
+    try:
+        return _shallow(partial(json.loads, object_pairs_hook=make_object), text)
+    except json.JSONDecodeError as error:
+        at, cause = _json_mistake(text, error)
+        line, column = text.count("\n", 0, at) + 1, at - text.rfind("\n", 0, at)
+        place = f"line {line}, column {column}" if "\n" in text.rstrip() else f"column {at + 1}"
+        raise ValueError(f"{place}: {cause}") from None
+
+
+def _json_mistake(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
+    """Return the position and the cause. The parser only says what it expected, and each version in other words."""
+    before, rest = text[: error.pos].rstrip(), text[error.pos :]
+    if re.match(r",\s*[]}]", rest) or (before.endswith(",") and rest.startswith(("]", "}"))):
+        return error.pos if rest[0] == "," else len(before) - 1, "a comma follows the last item: remove it"
+    if not rest.strip():
+        return len(before), "it ends too early: a value or a closing bracket is missing" if before else "it is empty"
+    if rest[0] == "'":
+        return error.pos, "found a single quote: texts and keys need double quotes"
+    if rest.startswith(("#", "//", "/*")):
+        return error.pos, "found a comment: remove it"
+    if rest[0].isascii() and rest[0].isalpha() and error.msg == "Expecting value":
+        return error.pos, "found a bare word: put a text in double quotes, and write true and false in lower case"
+    return error.pos, _pasted(rest[0]) or error.msg.lower().removesuffix(" at").removesuffix(" starting")
+
+
+def _pasted(char: str) -> str:
+    """Text pasted from a web page has no-break spaces and curly quotes, which look like the right characters."""
+    if char.isascii():
+        return ""
+    name = unicodedata.name(char, "an invisible character").lower()
+    return f"found {name} (U+{ord(char):04X}); retype it in plain ASCII"
 
 
 def parse_toml(text: str) -> dict[str, Any]:
@@ -95,13 +132,19 @@ def parse_toml(text: str) -> dict[str, Any]:
     try:
         return cast("dict[str, Any]", _shallow(tomllib.loads, text))
     except tomllib.TOMLDecodeError as error:
-        # Text pasted from a web page has no-break spaces and curly quotes, which look like the right characters.
         if place := re.search(r"at line (\d+), column (\d+)", str(error)):
-            char = text.split("\n")[int(place[1]) - 1][int(place[2]) - 1 :][:1]
-            if not char.isascii():
-                name = unicodedata.name(char, "an invisible character").lower()
-                raise ValueError(f"{error}: found {name} (U+{ord(char):04X}); retype it in plain ASCII") from None
+            line = text.split("\n")[int(place[1]) - 1]
+            if cause := _pasted(line[int(place[2]) - 1 :][:1]) or _toml_remedy(str(error), line):
+                raise ValueError(f"{error}: {cause}") from None
         raise
+
+
+def _toml_remedy(error: str, line: str) -> str:
+    if error.startswith(("Cannot overwrite", "Cannot declare")):
+        return "this key or section is given twice: keep one"
+    if error.startswith(("Invalid value", "Expected newline")) and "=" in line:
+        return "write a text in quotes, a number without unit or comma, and true or false in lower case"
+    return ""
 
 
 def _shallow(parse: Callable[[str], object], text: str) -> object:

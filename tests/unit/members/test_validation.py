@@ -487,7 +487,8 @@ class TestTagsForTemplates:
     def test_member_with_an_unsafe_value_or_one_that_does_not_match_is_quarantined(self, value: str) -> None:
         """The pattern alone would allow all but the first."""
         found = parse_member(record("a", zone=value), TagRules.of([self.ZONED]))
-        assert reason_of(found).endswith("does not match [^x]+, from services.tags of nodes")
+        assert ("does not match [^x]+" if value == "x" else "must be 1 to 64 letters") in reason_of(found)
+        assert "services.tags of nodes" in reason_of(found)
         assert template_tags({"zone": value}, self.ZONED.tags) == {"zone": ""}
 
     def test_member_without_the_tag_or_of_another_service_is_valid(self) -> None:

@@ -104,7 +104,8 @@ class TestUnreadable:
     def test_file_that_is_no_toml_is_an_error_with_its_line(self, write: Write) -> None:
         """The parser reports the line."""
         path = write("[proxy]\nbinary = \n")
-        assert problems_of(path) == [f"{path}: is not TOML: Invalid value (at line 2, column 10)"]
+        (problem,) = problems_of(path)
+        assert problem.startswith(f"{path}: is not TOML: Invalid value (at line 2, column 10): write ")
 
     @pytest.mark.parametrize("value", ["[" * 5000 + "]" * 5000, "9" * 5000], ids=["nesting", "number"])
     def test_value_that_python_refuses_is_an_error_of_the_file(self, value: str, write: Write) -> None:
@@ -119,11 +120,11 @@ class TestUnreadable:
             load(write("\n"))
         assert load(write("# defaults\n")).proxy == Settings().proxy
 
-    def test_file_that_is_no_text_is_an_error_with_the_byte(self, tmp_path: Path) -> None:
+    def test_file_that_is_no_text_is_an_error_with_the_line(self, tmp_path: Path) -> None:
         """The number leads to the place in the file."""
         path = tmp_path / "rosterd.toml"
         path.write_bytes(b"# caf\xe9\n")
-        assert problems_of(path) == [f"{path}: is not UTF-8 (byte 5)"]
+        assert problems_of(path) == [f"{path}: is not UTF-8 (line 1): save it as UTF-8"]
 
 
 class TestSecrets:
@@ -166,11 +167,15 @@ class TestSecrets:
     def test_key_and_key_file_exclude_each_other(self, tmp_path: Path, write: Write) -> None:
         """It would be unclear which one applies."""
         path = write(f"[serf]\nauth_key = '{SECRET}'\nauth_key_file = '{tmp_path}/key'")
-        assert problems_of(path) == ["serf.auth_key: auth_key and auth_key_file exclude each other"]
+        assert problems_of(path) == ["serf.auth_key: auth_key and auth_key_file exclude each other: remove one"]
 
     @pytest.mark.parametrize(
         ("content", "problem"),
-        [(None, "cannot be read: No such file or directory"), (b" \n", "is empty"), (b"\xff\xfe", "is not UTF-8")],
+        [
+            (None, "cannot be read: No such file or directory"),
+            (b" \n", "is empty"),
+            (b"\xff\xfe", "is not UTF-8: save it as UTF-8"),
+        ],
     )
     def test_file_without_a_valid_key_is_an_error(
         self, tmp_path: Path, write: Write, content: bytes | None, problem: str
@@ -182,7 +187,7 @@ class TestSecrets:
         path = write(f"[serf]\nauth_key_file = '{key}'\nseed_interval_s = 0")
         assert problems_of(path) == [
             f"serf.auth_key: auth_key_file {key} {problem}",
-            "serf.seed_interval_s: Input should be greater than or equal to 0.001",
+            "serf.seed_interval_s: must be at least 0.001",
         ]
 
 

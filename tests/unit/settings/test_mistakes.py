@@ -57,7 +57,10 @@ class TestMistakes:
         [
             ("typo = 1", "typo: there is no such key"),
             ("[proxy]\nbin = 'x'", "proxy.bin: there is no such key; did you mean proxy.binary?"),
-            ("[serf]\nrpc_address = 'x'", "serf.rpc_address: 'x' is not host:port"),
+            (
+                "[serf]\nrpc_address = 'x'",
+                "serf.rpc_address: 'x' is not host:port: write both, without a scheme, as in 127.0.0.1:80 or [::1]:80",
+            ),
             ("[serf]\nrpc_address = 'x:0'", "serf.rpc_address: 'x:0': the port is not from 1 to 65535"),
             ("[serf]\nseeds = ['[::1']", "serf.seeds[0]: '[::1' is not a host, host:port or [IPv6]:port"),
             ("[serf]\nauth_key = ''", "serf.auth_key: is empty; without it, no key is used"),
@@ -71,27 +74,33 @@ class TestMistakes:
             ),
             (
                 "[policy]\nhold_s = 9\nmax_hold_s = 8",
-                "policy: max_hold_s is less than hold_s",
+                "policy: max_hold_s (8) is less than hold_s (9): raise it",
             ),
             (
                 "[proxy]\nruntime_bind = '10.0.0.1:9999'",
-                "proxy.runtime_bind: '10.0.0.1:9999' is not on loopback, and every client of it controls HAProxy",
+                (
+                    "proxy.runtime_bind: '10.0.0.1:9999' is not on loopback, and every client of it controls HAProxy: "
+                    "write 127.0.0.1"
+                ),
             ),
-            ("[proxy]\nconfig_file = ''", "proxy.config_file: names no file"),
+            ("[proxy]\nconfig_file = ''", "proxy.config_file: names no file: write its path"),
             (
                 "[proxy]\nruntime_socket = 'haproxy.sock'",
-                "proxy.runtime_socket: is not absolute, and HAProxy would take it for a host name",
+                "proxy.runtime_socket: is not absolute, and HAProxy would take it for a host name: begin it with /",
             ),
-            ("services = []", "services: there is none"),
-            ("[[services]]\nname = 'stats'", "services[0].name: stats is the name of a frontend"),
-            ("[[services]]\nname = 'traffic'", "services[0].name: traffic is the name of a frontend"),
+            ("services = []", "services: there is none: add a section [[services]], or leave the key out"),
+            ("[[services]]\nname = 'stats'", "services[0].name: stats is the name of a frontend: choose another one"),
+            (
+                "[[services]]\nname = 'traffic'",
+                "services[0].name: traffic is the name of a frontend: choose another one",
+            ),
             (
                 "[[services]]\nname = 'a'\nmatch = {}",
                 "services[0].match: at least one tag, or every member would serve, this balancer included",
             ),
             (
                 "[[services]]\nname = 'a'\n[[services]]\nname = 'a'\nhosts = ['b']",
-                "services: the name a is given twice",
+                "services: the name a is given twice: rename one",
             ),
             (
                 "[[services]]\nname = 'a'\n[[services]]\nname = 'b'",
@@ -100,7 +109,7 @@ class TestMistakes:
             (
                 "services = [{name = 'a', hosts = ['x']}, {name = 'a', hosts = ['X']}, {name = 'c'}]",
                 (
-                    "services: the name a is given twice; services[1].hosts: host x already leads to a: "
+                    "services: the name a is given twice: rename one; services[1].hosts: host x already leads to a: "
                     "remove it from one place, or give a other hosts or paths"
                 ),
             ),
@@ -140,7 +149,9 @@ def test_error_for_a_key_in_the_file_has_the_path_of_the_file(write: Write) -> N
 def test_error_for_keys_from_file_and_environment_names_both_sources(write: Write, set_variable: Set) -> None:
     set_variable("ROSTERD_POLICY__MAX_HOLD_S", "8")
     path = write("[policy]\nhold_s = 9")
-    assert messages_of(path) == [f"policy (ROSTERD_POLICY__MAX_HOLD_S, {path}): max_hold_s is less than hold_s"]
+    assert messages_of(path) == [
+        f"policy (ROSTERD_POLICY__MAX_HOLD_S, {path}): max_hold_s (8) is less than hold_s (9): raise it"
+    ]
 
 
 @pytest.mark.parametrize(

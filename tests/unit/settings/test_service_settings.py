@@ -56,9 +56,23 @@ class TestMistakes:
                 "mode = 'tcp'\nbind = ':81'\nhosts = ['a']",
                 ["hosts: are for mode http: nothing else says which host is meant"],
             ),
-            ("mode = 'tcp'\nbind = ':81'\ncheck = { path = '/' }", ["check: a check with mode tcp has no path"]),
-            ("check = { send = 'x', expect = 'y' }", ["check: a check with mode http has no send and no expect"]),
-            ("prefer = 'a b'", ["prefer: 'a b' cannot be the name of a tag in templates"]),
+            (
+                "mode = 'tcp'\nbind = ':81'\ncheck = { path = '/' }",
+                ["check: a check with mode tcp has no path: remove it, or change mode"],
+            ),
+            (
+                "check = { send = 'x', expect = 'y' }",
+                ["check: a check with mode http has no send and no expect: remove it, or change mode"],
+            ),
+            (
+                "prefer = 'a b'",
+                [
+                    (
+                        "prefer: 'a b' is not a name: write 1 to 64 letters, digits, '.', '_' and '-', a letter "
+                        "or digit first"
+                    )
+                ],
+            ),
             (
                 "spill_below = 0.5",
                 [f"spill_below: {NEEDS_PREFER}"],
@@ -79,14 +93,17 @@ class TestMistakes:
                 "mode = 'tcp'\nbind = ':81'\nerror_limit = 0.2",
                 ["error_limit: is for mode http: HAProxy sees no errors in other protocols"],
             ),
-            ("mode = 'udp'", ["mode: Input should be 'http' or 'tcp'"]),
-            ("mode = 'tcp'\nbind = 'a b'", ["bind: holds a blank, a quote, '#', a backslash or a control character"]),
+            ("mode = 'udp'", ["mode: write 'http' or 'tcp'"]),
+            (
+                "mode = 'tcp'\nbind = 'a b'",
+                ["bind: holds a blank, a quote, '#', a backslash or a control character: write it without them"],
+            ),
             (
                 "mode = 'tcp'\nhosts = ['a']\ncheck = { method = 'GET', path = '/' }",
                 [
                     "bind: a TCP service needs one, such as :5432",
                     "hosts: are for mode http: nothing else says which host is meant",
-                    "check: a check with mode tcp has no method and no path",
+                    "check: a check with mode tcp has no method and no path: remove it, or change mode",
                 ],
             ),
         ],
@@ -96,7 +113,7 @@ class TestMistakes:
         path = write(f"[[services]]\nname = 'a'\n{keys}\n[[services]]\nname = 'b'\nport = 0")
         assert problems_of(path) == [
             *(f"services[0].{problem}" for problem in problems),
-            "services[1].port: Input should be greater than or equal to 1",
+            "services[1].port: must be at least 1",
         ]
 
     @pytest.mark.parametrize(
@@ -133,7 +150,7 @@ class TestMistakes:
             ("[a-z]+[a-z]*[a-z]?[a-z]{1,9}", "'[a-z]+[a-z]*[a-z]?[a-z]{1,9}' has more than 3 repetitions"),
             ("[z-a]", "'[z-a]' is no regular expression: bad character range z-a"),
             ("a{3,1}", "'a{3,1}' is no regular expression: min repeat greater than max repeat"),
-            ("a" * 201, "String should have at most 200 characters"),
+            ("a" * 201, "is longer than the limit of 200 characters"),
         ],
     )
     def test_pattern_that_is_invalid_or_could_be_slow_is_refused(self, write: Write, pattern: str, words: str) -> None:
@@ -145,7 +162,7 @@ class TestMistakes:
     def test_tag_that_templates_cannot_use_is_refused(self, write: Write, name: str) -> None:
         """For example, `server.tags.items` is a method."""
         (problem,) = problems_of(write(f"[[services]]\nname = 'a'\ntags = {{ '{name}' = 'a' }}\n"))
-        assert f"'{name}' cannot be the name of a tag in templates" in problem
+        assert problem.startswith(f"services[0].tags: '{name}' ")
 
 
 class TestMatches:

@@ -1,0 +1,25 @@
+"""Values that are valid as they are written, but were probably meant otherwise. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+from rosterd.settings.services import ServiceSettings
+
+
+def doubtful_values(services: Iterable[ServiceSettings]) -> Iterator[str]:
+    """Yield a warning for each, with its key and the remedy."""
+    for number, service in enumerate(services):
+        for tag, value in service.match.items():
+            if re.search(r"[,|]|^\^|\$$", value):
+                yield (
+                    f"services[{number}].match.{tag}: {value!r} is one literal value, not a list or a pattern: to "
+                    "match members with different values, give them a tag in common"
+                )
+        for key, text in (("send", service.check.send), ("expect", service.check.expect)):
+            if re.search(r"\\(r|n|x[0-9A-Fa-f]{2})", text) and text.isprintable():
+                yield (
+                    f"services[{number}].check.{key}: has a literal backslash: for a line break or another control "
+                    r'character, use double quotes and one backslash, as in "PING\r\n" or "\u0000"'
+                )

@@ -1,0 +1,86 @@
+"""Words pydantic's errors in the terms of a settings file, with the remedy. Pure.
+
+A text may be a secret, so only the items of lists are quoted.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from pydantic_core import ErrorDetails
+
+_SECTION, _LIST = "it is a section of keys", 'it is a list, such as ["a", "b"]'
+_TABLE = 'it is a table, such as { role = "backend" }'
+_TEXT = "it is text: write it in quotes"
+
+_WORDS: Final = {
+    "extra_forbidden": "there is no such key",
+    "missing": "is missing: add this key",
+    "model_type": _SECTION,
+    "tuple_type": _LIST,
+    "dict_type": _TABLE,
+    "bool_type": "it is true or false",
+    "bool_parsing": "it is true or false",
+    "string_type": _TEXT,
+    "string_unicode": "is not UTF-8: type it again",
+    "path_type": "it is a path: write it in quotes",
+    "string_too_short": "is empty: write a value, or leave the key out",
+    "string_too_long": "is longer than the limit of {max_length:,} characters: shorten it",
+    "string_pattern_mismatch": "has another form than {pattern}",
+    "too_long": "has more than the limit of {max_length:,} items: remove some",
+    "literal_error": "write {expected}",
+}
+
+_NUMBER, _WHOLE = "it is a number without a unit", "it is a whole number without a unit"
+_NUMBER_WORDS: Final = {
+    **dict.fromkeys(("float_type", "float_parsing"), _NUMBER),
+    **dict.fromkeys(("int_type", "int_parsing", "int_from_float", "finite_number"), _WHOLE),
+    "int_parsing_size": "has too many digits for a whole number",
+    "greater_than": "must be more than {gt:g}",
+    "greater_than_equal": "must be at least {ge:g}",
+    "less_than_equal": "must be at most {le:,.0f}",
+}
+
+_RATIO = ": write 0.5 for 50%"
+_UNITS: Final = {
+    "_per_s": "",
+    "_s": ": write seconds, such as 600 for 10 minutes",
+    "_percent": ": write 5 for 5%",
+    **dict.fromkeys(("_ratio", ".spill_below", ".error_limit"), _RATIO),
+}
+"""Remedies for a number, by the end of its key."""
+
+
+def reason_of(error: ErrorDetails, key: str) -> str:
+    """Return what is wrong with the value of `key`, and what to write instead."""
+    kind, given, context = error["type"], error["input"], error.get("ctx", {})
+    if kind in _NUMBER_WORDS:
+        words = _NUMBER_WORDS[kind].format(**context)
+        if isinstance(given, str) and "," in given:
+            return f"{words}: write it without a comma, such as 1000 or 0.5"
+        is_too_small = kind.startswith("greater")
+        return words + next((unit for end, unit in _UNITS.items() if key.endswith(end) and not is_too_small), "")
+    if kind in _WORDS:
+        return _for_shape(kind, key, given) or (_WORDS[kind].format(**context) if context else _WORDS[kind])
+    text = error["msg"].removeprefix("Value error, ")
+    if key.endswith("]") and isinstance(given, str) and "," in given:
+        items = given[:200].replace(",", " ").split()
+        return f"{text}; give each item its own quotes: {json.dumps(items, ensure_ascii=False)}"
+    return text
+
+
+def _for_shape(kind: str, key: str, given: object) -> str:
+    """Return the remedy for a list, table or number in the wrong place; empty if there is no special one."""
+    if kind == "tuple_type" and key == "services":
+        return "it is a list of sections: write [[services]], in two brackets"
+    if kind == "model_type" and isinstance(given, list):
+        return f"{_SECTION}: write its name in single brackets"
+    if kind == "string_type" and isinstance(given, list):
+        return "it is one text, not a list: write it in quotes, without brackets"
+    if kind == "string_type" and isinstance(given, dict):
+        return 'it is text, not a table: a name with a dot needs quotes, as in { "service.api" = "yes" }'
+    if kind == "literal_error" and isinstance(given, float):
+        return _TEXT
+    return ""
