@@ -29,7 +29,7 @@ http {
     access_log access.log;
     client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
     server {
-        listen %s:%d;
+        listen %s:%d %s;
         root %s;
         %s
     }
@@ -52,6 +52,7 @@ class Application:
     host: str = "shop.example.org"
     rate: int = 25
     nginx_directives: str | None = None
+    nginx_listen: str = ""
 
 
 _GUNICORN = "gunicorn --bind {address}:{port}"
@@ -66,9 +67,11 @@ DJANGO_PRODUCTION = Application(
 DJANGO_HTTPS = Application("django-https", _DJANGO + " --env DJANGO_SETTINGS_MODULE=django_https", _LOGIN)
 FLASK = Application("flask", _GUNICORN + " flask_site:app", work="/sleep/0.1")
 FLASK_TWO_WORKERS = replace(FLASK, command=FLASK.command + " --workers 2")
+FLASK_SHORT_BACKLOG = replace(FLASK, command=FLASK.command + " --backlog 128")
 SLOW_HOME_PAGE = Application("slow-home-page", _GUNICORN + " slow_site:app")
 FASTAPI = Application("fastapi", "uvicorn --host {address} --port {port} fastapi_site:app", work="/sleep/1.5")
 NODE = Application("node", "node {sites}/node_site.js {address} {port}", work="/sleep/1.5")
+NODE_LISTENS_EARLY = replace(NODE, command=NODE.command + " 1500")
 WEBSOCKETS = Application("websockets", "python {sites}/websockets_site.py {address} {port}")
 NGINX = Application("nginx", "nginx -e stderr -p . -c nginx.conf", nginx_directives="location /drop { return 444; }")
 BEHIND_LOGIN = replace(NGINX, name="behind-login", nginx_directives="auth_basic shop; auth_basic_user_file users;")
@@ -109,7 +112,13 @@ class Server:
         self._command = [word.format(address=self.address, port=self.port, sites=sites) for word in words]
         self._process = None
         if application.nginx_directives is not None:
-            config = NGINX_CONFIG % (self.address, self.port, sites, application.nginx_directives)
+            config = NGINX_CONFIG % (
+                self.address,
+                self.port,
+                application.nginx_listen,
+                sites,
+                application.nginx_directives,
+            )
             (self.directory / "nginx.conf").write_text(config)
             (self.directory / "users").write_text("user:{PLAIN}password\n")
 
@@ -147,6 +156,13 @@ class Server:
         """Stop the server as a service manager does."""
         self._process.terminate()
         self._process.wait(STOP_WITHIN_S)
+
+    def freeze(self):
+        """Make the server and its workers hang. The kernel still accepts connections."""
+        os.killpg(self._process.pid, signal.SIGSTOP)
+
+    def thaw(self):
+        os.killpg(self._process.pid, signal.SIGCONT)
 
     def crash(self):
         """Kill the server and its workers, without waiting for their end."""

@@ -6,14 +6,15 @@ import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from threading import Event
 
 import aiohttp
 import pytest
 
-from tests.apps.applications import ENVIRONMENT, WEBSOCKETS, Application, Server
+from tests.apps.applications import ENVIRONMENT, NGINX, WEBSOCKETS, Application, Server
 from tests.apps.balancers import Shipped
-from tests.apps.clients import TIMEOUT_S
+from tests.apps.clients import TIMEOUT_S, failed, load, send
 from tests.support.authority import authority
 from tests.support.haproxy_process import version_under_test
 from tests.support.loopback import free_address, free_port
@@ -235,6 +236,49 @@ def test_only_a_verified_server_gets_requests(site):
         balancer.until(lambda name=name: balancer.daemon.server(node.name, name).get("up") is not None, "a check")
         assert (name, balancer.get(name)[0]) == (name, status)
         assert balancer.daemon.server(node.name, name)["up"] is (status == 200)
+
+
+def nginx_with_tls(site, directives, pem):
+    directives = f"ssl_certificate {pem}; ssl_certificate_key {pem}; {directives}"
+    return site.application(replace(NGINX, nginx_listen="ssl http2", nginx_directives=directives))
+
+
+def test_websocket_reaches_a_server_with_http2_and_tls(site):
+    echo = site.application(WEBSOCKETS)
+    upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
+    locations = f"location /ws {{ proxy_pass http://{echo.address}:{echo.port}; {upgrade} }}"
+    server = nginx_with_tls(site, locations + " location /version { return 200 $server_protocol; }", site.pem)
+    balancer = site.start({"protocol": "h2", "server_tls": {"ca_file": site.ca}})
+    site.join(server)
+    assert balancer.get(path="/version")[1] == "HTTP/2.0"
+    assert failed(send(load(balancer.haproxy, WEBSOCKETS, path="/ws", most=3))) == []
+
+
+def test_sni_follows_the_host_for_a_server_with_several_sites(site):
+    names, ca, pem = ["a.example.org", "b.example.org"], authority("Sites"), site.directory / "sites.pem"
+    pem.write_bytes(ca.issue(names[0], also=names[1:]).bundle)
+    (site.directory / "sites-ca.pem").write_bytes(ca.pem)
+    server = nginx_with_tls(site, "location /sni { return 200 $ssl_server_name; }", pem)
+    tls = {"ca_file": str(site.directory / "sites-ca.pem"), "name": names[0], "sni": "host"}
+    balancer = site.start({"hosts": [*names, "c.example.org"], "server_tls": tls})
+    site.join(server)
+    assert [balancer.get(f"{name.upper()}:80", "/sni")[1] for name in names * 2] == names * 2
+    assert balancer.get("c.example.org", "/sni")[0] == 503, "the certificate lacks this name"
+
+
+def test_connect_check_admits_a_server_whose_home_page_fails(site):
+    server = site.application(
+        replace(NGINX, nginx_directives="location / { return 503; } location /admin { return 200; }")
+    )
+    balancer = site.start({})
+    node = balancer.add_web_agent(server)
+    balancer.daemon.wait_event("server.down", server=node.name)
+    assert 'check.type = "connect"' in balancer.daemon.command("explain", node.name).stdout
+    balancer.reload({"services": [{"name": "nodes", "check": {"type": "connect"}}]})
+    site.wait_serving(node)
+    assert balancer.get(path="/admin")[0] == 200
+    server.kill()
+    site.wait_serving(node, serving=False)
 
 
 def test_missing_client_certificate_is_rejected_before_any_server_joins(site):

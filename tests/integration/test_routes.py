@@ -33,7 +33,7 @@ class Router:
         self.haproxy, self.entries = HAProxyProcess(directory), None
         self.template = compile_template(ECHO, "echo", [Part("base", TEMPLATE.read_text(encoding="utf-8"), "base")])
 
-    def apply(self, *services, trusted=()):
+    def apply(self, *services, trusted=(), unrouted=None):
         haproxy = self.haproxy
         self.services = [ServiceSettings(**each) for each in services]
         proxy = ProxySettings(
@@ -43,6 +43,7 @@ class Router:
             runtime_socket=haproxy.runtime_socket,
             syslog_socket="",
             trusted_proxies=trusted,
+            unrouted=unrouted,
         )
         text = render(self.template, "0", proxy, self.services, ())
         if self.entries is None:
@@ -105,6 +106,23 @@ def test_prefix_of_a_trusted_proxy_is_extended_and_other_paths_get_404(router):
     assert router.ask("/apiary") == "404"
 
 
+@pytest.mark.parametrize(
+    ("unrouted", "expected"), [("not_found", "404"), ("first_service", "admin /"), (None, "admin /")]
+)
+def test_request_without_a_route(router, unrouted, expected):
+    router.apply({"name": "admin", "hosts": ["admin.test"]}, {"name": "shop", "hosts": ["a.test"]}, unrouted=unrouted)
+    assert [router.ask(host=host) for host in ("other.test", router.haproxy.address, "")] == [expected] * 3
+    assert (router.ask(host="admin.test"), router.ask()) == ("admin /", "shop /")
+    assert bool(matching_routes(router.services, unrouted, "other.test", "/")) is (expected != "404")
+
+
+def test_rule_on_the_service_sees_requests_of_the_default_service(router):
+    rule = "{% block frontend %}\n    http-request deny if { var(txn.service) -m str web }\n{% endblock %}"
+    router.template = compile_template(ECHO + rule, "echo", router.template.parts)
+    router.apply({"name": "shop", "hosts": ["a.test"]}, {"name": "web"})
+    assert (router.ask(), router.ask(host="other.test")) == ("shop /", "403")
+
+
 def test_haproxy_agrees_with_the_explanation_while_routes_change(router):
     hosts = ["a.test", "b.a.test", "*.test", "*.a.test", "*.c.b.a.test"]
     paths = ["/", "/a", "/a/b", "/ab", "/a/b/c"]
@@ -119,7 +137,7 @@ def test_haproxy_agrees_with_the_explanation_while_routes_change(router):
         ]
         router.apply({"name": "web"}, *services)
         for host, target in ((host, target) for host in names for target in chance.sample(targets, 5)):
-            route, service = matching_routes(router.services, host, target)[0]
+            route, service = matching_routes(router.services, None, host, target)[0]
             assert router.ask(target, f"{host}:80") == f"{service.name} {target}", (host, services)
             winners[route] += 1
     assert len(winners) > 20
@@ -141,6 +159,13 @@ def test_canary_gets_its_share_of_each_route_while_it_has_a_server(router):
     for change in "state drain", "state maint", "weight 0":
         router.haproxy.ask(f"set server new/idle state ready; set server new/idle {change}")
         assert router.count(5) == {"shop": 5}
+
+
+@pytest.mark.parametrize(("percent", "expected"), [(0.01, "new"), (0, "shop")])
+def test_released_canary_stands_in_for_a_service_without_a_server(router, percent, expected):
+    router.apply({"name": "shop"}, {"name": "new", "canary_of": "shop", "canary_percent": percent})
+    router.haproxy.ask("set server shop/idle state maint")
+    assert router.count(5) == {expected: 5}
 
 
 @pytest.mark.parametrize("sticky", ["cookie", "source"])

@@ -1,8 +1,10 @@
-"""With `wait_for_server_s`, requests wait for a server instead of getting 503."""
+"""With `wait_for_server_s` or `proxy.last_server_grace_s`, requests wait for a server instead of getting 503."""
 
 import http.client
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -38,6 +40,15 @@ def send(balancer, method):
         connection.close()
 
 
+@contextmanager
+def restarted(web):
+    again = WebServer.start(web.address, web.server.port)
+    try:
+        yield
+    finally:
+        again.kill()
+
+
 def wait_until_waiting(balancer, number):
     def waiting():
         return parse_sessions(balancer.haproxy.ask(SHOW_SERVER_STAT))["nodes", WAIT_SERVER]
@@ -65,10 +76,12 @@ def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(b
 
 
 def test_request_of_a_client_that_left_ends_and_is_never_delivered(balancer):
-    with socket.create_connection((balancer.address, balancer.haproxy.port), 30) as client:
-        client.sendall(b"POST /die HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
-        wait_until_waiting(balancer, 1)
-    balancer.until(lambda: " fe=nodes:wait " not in balancer.haproxy.ask("show sess"), "the request to end", 30)
+    for body in (b"", b"sent after the head"):
+        with socket.create_connection((balancer.address, balancer.haproxy.port), 30) as client:
+            client.sendall(b"POST /die HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(body))
+            wait_until_waiting(balancer, 1)
+            client.sendall(body)
+        balancer.until(lambda: " fe=nodes:wait " not in balancer.haproxy.ask("show sess"), "the request to end", 30)
     balancer.wait_served(balancer.add_web())
     assert balancer.get(path="/deaths")[1] == "0"
 
@@ -81,8 +94,93 @@ def test_requests_wait_for_the_restart_of_the_only_server_while_the_daemon_is_do
     web.server.kill()
     requests = clients("POST", "GET")
     wait_until_waiting(balancer, 2)
-    again = WebServer.start(web.address, web.server.port)
-    try:
+    with restarted(web):
         assert [each.result() for each in requests] == [200, 200]
+
+
+RULES = """\
+{% extends "rosterd:shipped" %}
+{% block backend %}
+    http-request set-path /v1%[path]
+    http-request add-header X-Source %[src]
+    http-request deny unless { src 127.0.0.0/8 }
+    http-response add-header X-Response 1
+    http-after-response add-header X-After 1
+{% endblock %}
+"""
+
+
+@pytest.mark.parametrize("size", [0, 40_000])
+def test_request_that_waited_is_like_one_that_did_not(tmp_path, size):
+    def exchange():
+        with closing(http.client.HTTPConnection(balancer.address, balancer.haproxy.port, timeout=90)) as connection:
+            connection.request("POST", "/api/x", bytes(size))
+            response = connection.getresponse()
+            return response.status, sorted(response.getheaders()), response.read()
+
+    service = SERVICE | {"paths": ["/api"], "strip_path": True}
+    with Balancer(tmp_path, {"services": [service]}) as balancer, ThreadPoolExecutor() as pool:
+        balancer.edit_template(RULES)
+        balancer.start()
+        waited = pool.submit(exchange)
+        wait_until_waiting(balancer, 1)
+        balancer.add_web()
+        assert waited.result()[2].startswith(b"POST /v1/x ")
+        assert waited.result() == exchange()
+
+
+def test_clients_that_use_up_maxconn_leave_room_to_wait(tmp_path):
+    settings = {"services": [SERVICE | {"max_waiting": 30}], "proxy": {"maxconn": 20}}
+    with Balancer(tmp_path, settings) as balancer, ThreadPoolExecutor(25) as pool:
+        balancer.start()
+        requests = [pool.submit(send, balancer, "GET") for _ in range(25)]
+        wait_until_waiting(balancer, 20)
+        balancer.add_web()
+        assert [each.result() for each in requests] == [200] * 25
+
+
+@pytest.mark.parametrize("waits", [{"wait_for_server_s": 80}, {}], ids=["wait", "grace"])
+def test_requests_wait_for_a_canary_that_has_all_traffic(tmp_path, waits):
+    canary = {"name": "next", "match": {"role": "next"}, "canary_of": "nodes", "canary_percent": 100}
+    settings = {"services": [{"name": "nodes", **waits}, canary], "proxy": {"last_server_grace_s": 0 if waits else 60}}
+    with Balancer(tmp_path, settings) as balancer, ThreadPoolExecutor() as pool:
+        balancer.start()
+        first = pool.submit(send, balancer, "POST")
+        web = balancer.add_web(role="next")
+        assert first.result() == 200
+        balancer.until(lambda: balancer.running_server(WAIT_SERVER, "next").weight, "the next outage to be awaited")
+        web.server.kill()
+        requests = [pool.submit(send, balancer, "POST") for _ in range(4)]
+        balancer.until(lambda: balancer.haproxy.ask("show sess").count(" fe=nodes:wait ") == 4, "them to wait")
+        with restarted(web):
+            assert [each.result() for each in requests] == [200] * 4
+
+
+def test_last_server_has_one_grace_period_in_each_outage(tmp_path):
+    with Balancer(tmp_path, {"proxy": {"last_server_grace_s": 3}}) as balancer, ThreadPoolExecutor() as pool:
+        balancer.start()
+        web = balancer.add_web()
+        balancer.wait_served(web)
+        web.server.kill()
+        began = time.monotonic()
+        assert balancer.get()[0] == 503
+        assert time.monotonic() - began >= 3
+        assert balancer.running_server(WAIT_SERVER).weight == 0, "further requests get 503 at once"
+        with restarted(web):
+            balancer.until(lambda: balancer.running_server(WAIT_SERVER).weight, "the outage to end")
+        request = pool.submit(send, balancer, "POST")
+        wait_until_waiting(balancer, 1)
+        with restarted(web):
+            assert request.result() == 200
+
+
+def test_backup_server_of_a_template_takes_over_without_a_grace_period(tmp_path):
+    sorry = WebServer.start()
+    line = f"    server sorry {sorry.address}:{sorry.port} backup\n"
+    try:
+        with Balancer(tmp_path, {"proxy": {"last_server_grace_s": 60}}) as balancer:
+            balancer.edit_template(f'{{% extends "rosterd:shipped" %}}{{% block backend %}}\n{line}{{% endblock %}}')
+            balancer.start()
+            assert balancer.answering(3) == {sorry.address}
     finally:
-        again.kill()
+        sorry.kill()

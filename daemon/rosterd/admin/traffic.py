@@ -142,7 +142,7 @@ class TrafficRecorder:
     async def record(self) -> None:
         now = self.clock()
         self.history.note_changes(now, self._new_changes())
-        waits = [each.name for each in self.report().services if each.wait_for_server_s]
+        waits = [service for service, name in self.report().template_servers if name == WAIT_SERVER]
         try:
             counters = service_counters_in(await self.socket.ask(SHOW_SERVICES))
             held = parse_sessions(await self.socket.ask(f"show stat -1 4 {WAIT_SERVER_ID}")) if waits else {}

@@ -38,6 +38,9 @@ _OTHER_SETTINGS = {
 }
 """The settings besides `services.check` that cause a failure if they do not fit the server."""
 
+_BY_REQUEST = frozenset({CheckFailure.NONE, CheckFailure.TIMEOUT, CheckFailure.RESPONSE, CheckFailure.STATUS})
+_CONNECT_ONLY = '; with check.type = "connect" it only has to accept connections'
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
@@ -230,7 +233,7 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
 def _check_target(report: Report, name: str, seen: RunningServer) -> str:
     """Return port, Host header and expected status, so that the operator can repeat an HTTP check."""
     service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
-    if service is None:
+    if service is None or service.check.type == "connect":
         return ""
     check = effective_check(service, 0.0)
     host = f"Host {check.host}" if check.host else "no Host header"
@@ -238,11 +241,15 @@ def _check_target(report: Report, name: str, seen: RunningServer) -> str:
 
 
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
+    target = _check_target(report, service, seen)
+    offer = _CONNECT_ONLY if target and seen.check_failure in _BY_REQUEST else ""
     if not seen.checked:
-        return _fails("check", "waiting for its first health check", setting="services.check", service=service)
+        remedy = f"if the application does not respond to the check, change services.check{offer}" if offer else ""
+        text = "waiting for its first health check"
+        return _fails("check", text, remedy=remedy, setting="services.check", service=service)
     if not seen.up:
         others = _OTHER_SETTINGS.get(seen.check_failure, "")
-        remedy = f"{_check_target(report, service, seen)}if the server is healthy, change {others}services.check"
+        remedy = f"{target}if the server is healthy, change {others}services.check{offer}"
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _passes("check", "passing", setting="services.check", service=service)
 
@@ -328,7 +335,7 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
     if parts.scheme == "http" and report.tls.is_on and report.tls.redirect and not is_challenge:
         yield _passes("redirect", "clients get 301 to HTTPS, where the next stages apply", setting="tls.redirect")
-    if not (found := matching_routes(report.services, host, path)):
+    if not (found := matching_routes(report.services, report.unrouted, host, path)):
         yield _fails("route", "no route matches, so HAProxy responds with 404", remedy="add one to `hosts` or `paths`")
         return
     (route, service), name = found[0], found[0][1].name

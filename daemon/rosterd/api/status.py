@@ -234,7 +234,7 @@ class _Known:
         for service, name in sorted(report.template_servers):
             if name != WAIT_SERVER:
                 own.setdefault(service, []).append(name)
-        default = default_service(report.services)
+        default = default_service(report.services, report.unrouted)
         return cls({each.name: each for each in report.services}, default, leaving, own)
 
 

@@ -84,6 +84,7 @@ from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
+from rosterd.settings.routes import unintended_default
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import label_of, not_utf8, opened, read_all
 from rosterd.system.network import read_addresses
@@ -478,6 +479,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     check_against_daemon(revision)
     warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
     warnings += (*ignored_lines(revision.template), *doubtful_values(loaded.services))
+    warnings += unintended_default(loaded.services, loaded.proxy.unrouted)
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)

@@ -134,6 +134,7 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
     source = "".join((template.source, *(part.source for part in template.parts)))
     services, proxy = settings.services, settings.proxy
     first = next((each for each in services if each.mode == "http"), None)
+    default = default_service(services, proxy.unrouted)
     needs = {
         "proxy.trusted_proxies": (proxy.trusted_proxies is not None, "trusted_proxies"),
         "proxy.accept_proxy_protocol": (proxy.accept_proxy_protocol, "accept_proxy_protocol"),
@@ -146,7 +147,10 @@ def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
         "services.paths": (any(each.paths for each in services), ".paths"),
         "services.strip_path": (any(each.strip_path for each in services), ".strip_path"),
         "services.canary_of": (any(each.canary_of for each in services), ".canary_of"),
-        "that the default service is not the first": (default_service(services) is not first, "default_service"),
+        "that the default service is not the first": (default is not first, "default_service"),
+        "proxy.last_server_grace_s": (bool(proxy.last_server_grace_s), "last_server_grace_s"),
+        "check.type": (any(each.check.type == "connect" for each in services), "check.type"),
+        "server_tls.sni": (any(each.server_tls and each.server_tls.sni == "host" for each in services), ".sni"),
         "services.protocol": (any(each.protocol == "h2" for each in services), "service.protocol"),
         **{
             f"services.{key}": (any(getattr(each, key) for each in services), f"service.{key}")

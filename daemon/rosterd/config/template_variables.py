@@ -128,7 +128,7 @@ def variables(
     tls: TlsSettings = WITHOUT_TLS,
 ) -> Variables:
     services = tuple(services)
-    default = default_service(services)
+    default = default_service(services, proxy.unrouted)
     without = Variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
@@ -208,6 +208,8 @@ def _defaults_name(service: ServiceSettings) -> str:
     check = service.check
     over_tls = ("tls",) if service.server_tls else ()
     request = check.method, check.path, bool(check.host), check.status, check.send, check.expect, *over_tls
+    if check.type == "connect":
+        request = (check.type,)
     options = service.balance, service.retry_on, service.retries, check.timeout_s, *request
     return f"{service.mode}:{blake2b(repr(options).encode(), digest_size=4).hexdigest()}"
 

@@ -1,31 +1,145 @@
--- HAProxy action: `http-request lua.wait_for_server BACKEND MILLISECONDS` holds a request until the backend has a usable
--- server that is no backup. Only then it sets txn.may_go: HAProxy also ends the action when the client leaves.
+-- HAProxy actions that hold a request while its backend has no usable server. The backend's backup server leads to them.
+--
+--   lua.wait_for_server BACKEND MILLISECONDS   each request waits this long
+--   lua.grace_period BACKEND MILLISECONDS      requests wait until the backend has been silent this long
+--
+-- If txn.canary names a backend, a server of that one ends the wait too. txn.backend is then where the request goes on.
+-- txn.may_go is set only if it does. A request with txn.is_surplus does not wait.
+--
+-- Both work as `tcp-request content` and as `http-request`. Once HAProxy has parsed a whole request, it may no longer
+-- notice that the client leaves, so the first form comes first. The second holds what does not fit into a buffer.
 
+local WAIT_SERVER = "rosterd:wait"
 local POLL_MS = 50
-local polled = {}
+local RESTORE_MS = 250
+local RETRIED_WITHIN_MS = 6000
+
+local polls = {}
+local outages = {}
 
 local function now_ms()
     local now = core.now()
     return now.sec * 1000 + now.usec // 1000
 end
 
--- All requests that wait for one backend share one poll.
-local function has_server(backend)
-    local now, last = now_ms(), polled[backend]
-    if last == nil or math.abs(now - last.at) >= POLL_MS then
-        last = { at = now, is_up = core.backends[backend]:get_stats().act > 0 }
-        polled[backend] = last
-    end
-    return last.is_up
+local function poll(backend)
+    local stats = core.backends[backend]:get_stats()
+    polls[backend] = {
+        at = now_ms(),
+        is_up = stats.act > 0,
+        backups = stats.bck,
+        responses = stats.hrsp_2xx + stats.hrsp_3xx + stats.hrsp_4xx,
+    }
+    return polls[backend]
 end
 
-core.register_action("wait_for_server", { "http-req" }, function(txn, backend, limit_ms)
-    for _ = 1, math.ceil(tonumber(limit_ms) / POLL_MS) do
-        core.msleep(POLL_MS)
-        -- After a reload only the new worker gets new servers. The backup server leads the request there.
-        if has_server(backend) or txn.sf:stopping() == "1" then
-            txn:set_var("txn.may_go", true)
-            return
+-- All requests that wait for one backend share one poll.
+local function recent_poll(backend)
+    local last = polls[backend]
+    return last and math.abs(now_ms() - last.at) < POLL_MS and last or poll(backend)
+end
+
+local function first_up(backends, read)
+    for _, backend in ipairs(backends) do
+        if read(backend).is_up then
+            return backend
         end
     end
-end, 2)
+end
+
+-- An outage of the first backend lasts until one of them has a server.
+local function outage_of(backends)
+    outages[backends[1]] = outages[backends[1]] or { backends = backends, since = now_ms() }
+    return outages[backends[1]]
+end
+
+-- With weight 0 the backup server gets no request, so HAProxy acts as it would without it.
+local function stop_holding(backends)
+    local server = core.backends[backends[1]].servers[WAIT_SERVER]
+    if server then
+        outage_of(backends).server = server
+        server:set_weight("0")
+    end
+end
+
+-- The frontend takes a canary's backup server for a usable one. It stays until the requests under way have been retried.
+local function note_empty_canary(canary)
+    if now_ms() >= outage_of({ canary }).since + RETRIED_WITHIN_MS then
+        stop_holding({ canary })
+    end
+end
+
+local function end_outages()
+    while true do
+        core.msleep(RESTORE_MS)
+        for name, outage in pairs(outages) do
+            if first_up(outage.backends, poll) then
+                outages[name] = nil
+                if outage.server then
+                    outage.server:set_weight("1")
+                end
+            end
+        end
+    end
+end
+
+local function let_go(txn, backend)
+    txn:set_var("txn.backend", backend)
+    txn:set_var("txn.may_go", true)
+    return act.CONTINUE
+end
+
+-- HAProxy calls the action again after each `act.YIELD`. `on_outage` returns what ends the wait, or nothing.
+local function holding(on_outage)
+    return function(txn, backend, limit_ms)
+        if txn:get_var("txn.may_go") then
+            return act.CONTINUE
+        end
+        local backends, since = { backend, txn:get_var("txn.canary") }, txn:get_var("txn.waits_since")
+        local read = since and recent_poll or poll -- a stale poll would send a new request straight back here
+        if backends[2] and not read(backends[2]).is_up then
+            note_empty_canary(backends[2])
+        end
+        -- After a reload only the new worker gets new servers. The backup server leads the request there.
+        local found = first_up(backends, read) or txn.sf:stopping() == "1" and backend
+        if found then
+            return let_go(txn, found)
+        end
+        if txn:get_var("txn.is_surplus") then
+            return act.CONTINUE
+        end
+        txn:set_var("txn.waits_since", since or now_ms())
+        act.wake_time(POLL_MS)
+        return on_outage(txn, backends, tonumber(limit_ms)) or act.YIELD
+    end
+end
+
+local wait_for_server = holding(function(txn, _, limit_ms)
+    return now_ms() >= txn:get_var("txn.waits_since") + limit_ms and act.CONTINUE
+end)
+
+local grace_period = holding(function(txn, backends, limit_ms)
+    local outage, stats = outage_of(backends), recent_poll(backends[1])
+    -- A server that still completes requests is overloaded, not gone.
+    if outage.responses ~= stats.responses then
+        outage.responses, outage.ends_at = stats.responses, now_ms() + limit_ms
+    end
+    -- A backup server of the template's own takes over at once.
+    if stats.backups > 1 or now_ms() >= outage.ends_at then
+        stop_holding(backends)
+        return let_go(txn, backends[1])
+    end
+end)
+
+local function unparsed(action)
+    return function(txn, ...)
+        -- HAProxy allows no further wait here once the buffer is full or the client has left.
+        return txn.req:may_recv() and action(txn, ...) or act.CONTINUE
+    end
+end
+
+for name, action in pairs({ wait_for_server = wait_for_server, grace_period = grace_period }) do
+    core.register_action(name, { "tcp-req" }, unparsed(action), 2)
+    core.register_action(name, { "http-req" }, action, 2)
+end
+core.register_task(end_outages)

@@ -184,7 +184,7 @@ def _log_service(change: ServiceHealthChange, went: Health) -> None:
             up=change.up,
             wanted=change.wanted,
             up_for_s=_rounded(change.lasted_s),
-            effect="no server takes requests: HTTP clients get 503, after wait_for_server_s if it is set",
+            effect="no server takes requests: HTTP clients get 503, after the wait that the settings allow",
         )
 
 

@@ -576,6 +576,7 @@ class Reconciler:
             services=settings.services,
             http_bind=settings.client_binds,
             tls=settings.tls,
+            unrouted=settings.proxy.unrouted,
             keeps_counters=settings.proxy.keep_counters,
             certificates=self.certificates.files,
             time_of_day=self.certificates.time_of_day(),

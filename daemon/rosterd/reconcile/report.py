@@ -14,6 +14,7 @@ from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.settings.sections import Unrouted
 from rosterd.weights.effective import Weights
 
 
@@ -84,6 +85,7 @@ class Report:
     reloads_failed: int
     last_reload: LastReload | None
     tls: TlsSettings = field(default_factory=TlsSettings)
+    unrouted: Unrouted = None
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

@@ -7,9 +7,10 @@ first, then the longest path prefix.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import product
+from itertools import chain, product
 from typing import NamedTuple
 
+from rosterd.settings.sections import Unrouted
 from rosterd.settings.services import DOT_SEGMENT, ServiceSettings
 from rosterd.settings.values import WILDCARD
 
@@ -36,23 +37,37 @@ def routes_of(service: ServiceSettings) -> list[Route]:
     return [Route(host.lower(), path.rstrip("/")) for host, path in pairs]
 
 
-def default_service(services: Sequence[ServiceSettings]) -> ServiceSettings | None:
+def default_service(services: Sequence[ServiceSettings], unrouted: Unrouted) -> ServiceSettings | None:
     """Return the service of requests that match no route; None if they get 404.
 
-    It is the service without hosts and paths, or else the first HTTP service unless `paths` restricts that one.
+    It is the service without hosts and paths. Unless `unrouted` forbids it, the first HTTP service stands in for that,
+    if `paths` does not restrict it.
     """
     routed = [each for each in services if each.mode == "http" and not each.canary_of]
     unrestricted = (each for each in routed if not each.hosts and each.takes_all_paths)
-    return next(unrestricted, None) or next((each for each in routed[:1] if each.takes_all_paths), None)
+    stand_ins = () if unrouted == "not_found" else (each for each in routed[:1] if each.takes_all_paths)
+    return next(chain(unrestricted, stand_ins), None)
 
 
-def matching_routes(services: Sequence[ServiceSettings], host: str, path: str) -> list[tuple[Route, ServiceSettings]]:
+def unintended_default(services: Sequence[ServiceSettings], unrouted: Unrouted) -> Iterator[str]:
+    """Yield a warning if a service with `hosts` gets the requests for all other names, and no key asks for that."""
+    default = default_service(services, unrouted)
+    if unrouted is None and default is not None and default.hosts:
+        yield (
+            f"proxy.unrouted is not set, so {default.name} also gets the requests for unknown names and for the bare "
+            'address: write unrouted = "not_found" under [proxy] for 404, or "first_service" to keep this'
+        )
+
+
+def matching_routes(
+    services: Sequence[ServiceSettings], unrouted: Unrouted, host: str, path: str
+) -> list[tuple[Route, ServiceSettings]]:
     """Return all routes that match a request, the one that wins first. `host` has no port, `path` no query."""
     labels = host.rstrip(".").lower().split(".")
     hosts = [".".join(labels), *(WILDCARD + ".".join(labels[begin:]) for begin in range(1, len(labels))), ""]
     path = "/" if DOT_SEGMENT.search(path) else f"{path}/"
     owners = {route: each for each in services for route in routes_of(each)}
-    if default := default_service(services):
+    if default := default_service(services, unrouted):
         owners[DEFAULT] = default
     found = (route for route in owners if route.host in hosts and path.startswith(f"{route.path}/"))
     return [(route, owners[route]) for route in sorted(found, key=lambda at: (hosts.index(at.host), -len(at.path)))]

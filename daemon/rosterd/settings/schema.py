@@ -20,7 +20,14 @@ from rosterd.settings.sections import (
     TlsSettings,
 )
 from rosterd.settings.servers import GRPC_CHECK_PATH
-from rosterd.settings.services import LIVENESS_STATUS, PATH_STATUS, SHARE_SETTINGS, CheckSettings, ServiceSettings
+from rosterd.settings.services import (
+    LIVENESS_STATUS,
+    OVERDUE_S,
+    PATH_STATUS,
+    SHARE_SETTINGS,
+    CheckSettings,
+    ServiceSettings,
+)
 from rosterd.settings.values import FewServices, Section, bind_endpoints
 
 
@@ -125,12 +132,14 @@ def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckS
     # A configured path that passes without a Host header might not pass with one that is made up.
     host = check.host or (names[0].lower().replace("*", "www") if names else None if check.path else "localhost")
     is_grpc = service.protocol == "h2" and not check.path and "method" not in check.model_fields_set
+    may_take_long = service.mode == "http" and check.type == "request" and check.timeout_s is None
     values = {
         "method": "POST" if is_grpc else check.method,
         "path": GRPC_CHECK_PATH if is_grpc else check.path or "/",
         "host": host or ("localhost" if service.protocol == "h2" else None),
         "status": check.status or (PATH_STATUS if check.path else LIVENESS_STATUS),
         "timeout_s": check.timeout_s or (TCP_TIMEOUT_S if service.mode == "tcp" else server_timeout_s),
+        "overdue_s": (OVERDUE_S if may_take_long else 0.0) if check.overdue_s is None else check.overdue_s,
     }
     return check.model_copy(update=values)
 

@@ -189,6 +189,11 @@ class PolicySettings(Section):
         return self
 
 
+Unrouted = Literal["not_found", "first_service"] | None
+
+KEEP_ALIVE_BEHIND_PROXY_S = 75.0
+
+
 class ProxySettings(Section):
     """HAProxy: its program, files and sockets, and the values that the template uses."""
 
@@ -244,6 +249,19 @@ class ProxySettings(Section):
     maxconn: Annotated[int, Field(ge=1), Countable] | None = Field(
         None, description="Maximum number of connections; if empty, HAProxy computes it"
     )
+    unrouted: Unrouted = Field(
+        None,
+        description="What a request gets that matches no route, if every HTTP service has `hosts` or `paths`: 404, as "
+        "in the shipped settings; or the first HTTP service, unless that has `paths`. Without this key it is the "
+        "latter, and `rosterd check` warns",
+    )
+    last_server_grace_s: float = Field(
+        0.0,
+        ge=0,
+        le=60,
+        description="When an HTTP service has lost its last server, requests wait this long for one before anyone gets "
+        "503; the shipped settings have 5. `services.wait_for_server_s` replaces it. Needs an HAProxy with Lua",
+    )
     retry_on: Literal["safe", "all", "none"] = Field(
         "safe",
         description="Which requests HAProxy retries on another server after the first one failed: those with a safe "
@@ -272,7 +290,11 @@ class ProxySettings(Section):
     )
     client_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a client that sends or accepts nothing")
     server_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a server that sends or accepts nothing")
-    keep_alive_timeout_s: PositiveSeconds = Field(10.0, description="Timeout of an idle client connection")
+    keep_alive_timeout_s: PositiveSeconds = Field(
+        10.0,
+        description="Timeout of an idle client connection. With networks in `trusted_proxies` the default is "
+        f"{KEEP_ALIVE_BEHIND_PROXY_S:g}, so that it outlasts the connection pools of those proxies",
+    )
     hard_stop_after_s: PositiveSeconds = Field(
         30.0,
         description="Time that the requests of a service have to finish after a reload, unless the service has its own "
@@ -319,6 +341,14 @@ class ProxySettings(Section):
         "long, as with thousands of servers",
     )
 
+    @model_validator(mode="before")
+    @classmethod
+    def _outlast_pools(cls, keys: object) -> object:
+        """A proxy loses the request that it sends on a pooled connection just when HAProxy closes it."""
+        if isinstance(keys, dict) and keys.get("trusted_proxies"):
+            return {"keep_alive_timeout_s": KEEP_ALIVE_BEHIND_PROXY_S, **keys}
+        return keys
+
     @field_validator("accept_proxy_protocol")
     @classmethod
     def _need_proxies(cls, accepts: bool, info: ValidationInfo) -> bool:  # noqa: FBT001  pydantic's signature
@@ -348,7 +378,7 @@ class ProxySettings(Section):
 
     @property
     def wait_script(self) -> Path:
-        """The Lua action by which a request waits for a server."""
+        """The Lua actions by which a request waits for a server."""
         return Path(__file__).parents[1] / "proxy" / "wait.lua"
 
     @property

@@ -95,6 +95,11 @@ class ServerTlsSettings(Section):
         description="Name that is sent as SNI, and that the servers' certificates must have. Without it, any "
         "certificate from `ca_file` passes; without both, it is the first name of `hosts` that is no wildcard",
     )
+    sni: Literal["name", "host"] = Field(
+        "name",
+        description="Send `name` as SNI; or the host of each request, which the certificate must then have, for "
+        "servers with several sites. Health checks always send `name`",
+    )
     certificate_file: _PemFile | None = Field(
         None, description="PEM file with the client certificate that HAProxy presents, and its key"
     )
@@ -110,6 +115,8 @@ def _switch(value: object) -> object:
 def _fit_server_tls(tls: ServerTlsSettings | None, info: ValidationInfo) -> ServerTlsSettings | None:
     if tls and tls.ca_file and not tls.verify:
         raise ValueError("ca_file has no effect with verify = false: remove one")
+    if tls and tls.sni == "host" and tls.verify and not tls.ca_file and info.data.get("hosts") == ():
+        raise ValueError('with sni = "host", clients would choose the name to verify: set hosts, or ca_file')
     if tls is None or tls.name or tls.ca_file or not tls.verify or "hosts" not in info.data:
         return tls
     # A public CA issues certificates to anyone, so only the name identifies a server.

@@ -194,6 +194,8 @@ MAX_CHECK_TEXT = 250
 LIVENESS_STATUS = "200-499"
 PATH_STATUS = "200-399"
 
+OVERDUE_S = 4.0
+
 
 def _status_list(value: object) -> object:
     """Accept a number, a list, or a text with blanks, and return the form that HAProxy reads."""
@@ -260,6 +262,11 @@ PathPrefix = Annotated[str, Field(max_length=255), unless_stored(_one_literal_pr
 class CheckSettings(Section):
     """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
 
+    type: Literal["request", "connect"] = Field(
+        "request",
+        description="Send a request; or only connect, for an application that has no path that always responds. Only "
+        "with mode http",
+    )
     method: Literal["HEAD", "GET", "OPTIONS"] = Field("GET", description="Method of the request; only with mode http")
     path: Annotated[str, AfterValidator(_check_path)] | None = Field(
         None,
@@ -295,11 +302,19 @@ class CheckSettings(Section):
         description="Timeout of the response once the server has accepted the connection. The default is the time that "
         "a client's request gets, `proxy.server_timeout_s`, so that a busy server stays up; with mode tcp it is 1",
     )
+    overdue_s: Seconds | None = Field(
+        None,
+        description="A server whose check has had no response for this long gets no requests while other servers "
+        f"respond to theirs promptly; 0 turns it off. The default is {OVERDUE_S:g}, or 0 if `timeout_s` is set. Only "
+        "with mode http",
+    )
     rise: int = Field(2, ge=1, le=100, description="Number of successful checks in a row that bring a server up")
     fall: int = Field(3, ge=1, le=100, description="Number of failed checks in a row that take a server down")
 
 
-_FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("method", "path", "host", "status")}
+_OF_REQUEST = ("method", "path", "host", "status", "overdue_s")
+
+_FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("type", *_OF_REQUEST)}
 """Which keys of a check have no meaning in a mode."""
 
 _FOREIGN_TO_CANARY = ("hosts", "paths", "wait_for_server_s", "panic_ratio")
@@ -344,7 +359,7 @@ class ServiceSettings(Section):
         (),
         description="Host names of an HTTP service. `*.example.org` matches every name with that end; a full name "
         "takes precedence over wildcards, and a longer wildcard over a shorter one. Requests that match no route go to "
-        "the service without `hosts` and `paths`, or else to the first HTTP service if it has no `paths`",
+        "the service without `hosts` and `paths`; without one, `proxy.unrouted` decides",
     )
     paths: tuple[PathPrefix, ...] = Field(
         (),
@@ -381,15 +396,14 @@ class ServiceSettings(Section):
         0.0,
         ge=0,
         le=3600,
-        description="Time that a request waits while the service has no usable server, instead of getting 503 at once; "
-        "0 turns it off. Only with mode http, and an HAProxy with Lua",
+        description="Time that a request waits while the service has no usable server, instead of getting 503; with 0, "
+        "`proxy.last_server_grace_s` applies. Only with mode http, and an HAProxy with Lua",
     )
     max_waiting: int = Field(
         1_000,
         ge=1,
         le=100_000,
-        description="Maximum number of requests that wait for a server; further ones get 503. Each takes two of the "
-        "connections of `proxy.maxconn`",
+        description="Maximum number of requests that wait for a server; further ones get 503",
     )
     hard_stop_after_s: PositiveSeconds | None = Field(
         None,
@@ -563,4 +577,6 @@ class ServiceSettings(Section):
         mode = str(info.data.get("mode"))
         if unfit := [key for key in _FOREIGN_TO_CHECK.get(mode, ()) if key in check.model_fields_set]:
             raise ValueError(f"a check with mode {mode} has no {' and no '.join(unfit)}: remove it, or change mode")
+        if check.type == "connect" and (unfit := [key for key in _OF_REQUEST if key in check.model_fields_set]):
+            raise ValueError(f'a check with type = "connect" sends no request: leave out {" and ".join(unfit)}')
         return check

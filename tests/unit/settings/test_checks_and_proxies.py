@@ -4,6 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from rosterd.settings import CheckSettings, Settings
+from rosterd.settings.schema import effective_check
 
 
 @pytest.mark.parametrize(
@@ -21,6 +22,8 @@ def test_status_is_accepted_as_people_write_it(given, expected):
         ({"check": {"path": "health"}}, {}, "'health'"),
         ({"check": {"host": "http://shop.test"}}, {}, "'http://shop.test'"),
         ({"wait_for_server_s": 3}, {"retries": 0}, "raise retries"),
+        ({"check": {"type": "connect", "path": "/up"}}, {}, "sends no request: leave out path"),
+        ({"server_tls": {"name": "a.test", "sni": "host"}}, {}, "clients would choose the name"),
         ({}, {"trusted_proxies": ["10.0.0.5/8"]}, "10.0.0.0/8"),
         ({}, {"trusted_proxies": ["cdn.test"]}, "'cdn.test'"),
         ({}, {"trusted_proxies": ["fe80::1%a b"]}, "zone"),
@@ -32,3 +35,24 @@ def test_mistake_is_reported_once(service, proxy, words):
         Settings.model_validate({"services": [{"name": "a", **service}], "proxy": proxy})
     (error,) = raised.value.errors()
     assert words in error["msg"]
+
+
+@pytest.mark.parametrize(
+    ("proxy", "seconds"),
+    [
+        ({"trusted_proxies": []}, 10),
+        ({"trusted_proxies": ["10.0.0.0/8"]}, 75),
+        ({"trusted_proxies": ["10.0.0.0/8"], "keep_alive_timeout_s": 5}, 5),
+    ],
+)
+def test_idle_connections_outlast_the_pools_of_trusted_proxies(proxy, seconds):
+    assert Settings(proxy=proxy).proxy.keep_alive_timeout_s == seconds
+
+
+@pytest.mark.parametrize(
+    ("check", "seconds"),
+    [({}, 4), ({"timeout_s": 30}, 0), ({"timeout_s": 30, "overdue_s": 9}, 9), ({"overdue_s": 0}, 0)],
+)
+def test_check_with_its_own_timeout_is_never_overdue_unless_asked(check, seconds):
+    [service] = Settings(services=[{"name": "a", "check": check}]).services
+    assert effective_check(service, 60).overdue_s == seconds

@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from rosterd.settings import ServiceSettings, Settings
-from rosterd.settings.routes import default_service
+from rosterd.settings.routes import default_service, unintended_default
 
 SHOP = {"name": "shop", "match": {"role": "shop"}}
 CANARY = {"name": "new", "canary_of": "shop", "canary_percent": 5}
@@ -74,5 +74,14 @@ def test_conflict_is_rejected(services, words):
     ],
 )
 def test_default_service(services, expected):
-    found = default_service(Settings(services=services).services)
+    found = default_service(Settings(services=services).services, None)
     assert (found and found.name) == expected
+
+
+@pytest.mark.parametrize(
+    ("hosts", "unrouted", "warnings"),
+    [(["a"], None, 1), (["a"], "first_service", 0), (["a"], "not_found", 0), ([], None, 0)],
+)
+def test_service_that_gets_unknown_hosts_unasked_is_warned_of(hosts, unrouted, warnings):
+    services = Settings(services=[{"name": "a", "hosts": hosts}]).services
+    assert len(list(unintended_default(services, unrouted))) == warnings
