@@ -138,6 +138,11 @@ class Cluster(ExitStack):
             self.servers.remove(server)
         self.wait_for(servers, "down", lambda row: not row["status"].startswith("UP"), absent=True)
 
+    def freeze(self, server, *, with_agent):
+        server.freeze()
+        if with_agent:
+            self._nodes[server].agent.process.send_signal(signal.SIGSTOP)
+
     def reload(self):
         self.control.apply(self.servers)
         self.rosterd.reload()

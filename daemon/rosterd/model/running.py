@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from typing import Final
 
@@ -132,6 +132,8 @@ class Running:
     backends: Mapping[str, Mapping[str, RunningServer]]
     sessions: Mapping[ServerKey, int]
     stopping: bool = False
+    checking: Mapping[str, Collection[str]] | None = field(default=None, compare=False)
+    """The servers of each service whose health check is running; None unless all servers were polled."""
 
     def without(self, keys: Collection[ServerKey]) -> Running:
         if not keys:

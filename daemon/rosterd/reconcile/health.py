@@ -142,10 +142,11 @@ class ServiceHealthChange:
 
 @dataclass(frozen=True, slots=True)
 class CheckDetails:
-    """The request of each service's HTTP check (`GET /health`), and the status that failing servers returned."""
+    """The request of each service's HTTP check (`GET /health`), and what is known about the failing ones."""
 
     requests: Mapping[str, str] = field(default_factory=dict)
     statuses: Mapping[ServerKey, str] = field(default_factory=dict)
+    overdue: frozenset[ServerKey] = frozenset()
 
     def why_down(self, service: str, server: RunningServer) -> str:
         failure, request = server.check_failure, self.requests.get(service, "TCP check")
@@ -154,7 +155,8 @@ class CheckDetails:
         if server.out_by_tracked is not AdminState.READY:
             return f"the server that it tracks is in {server.out_by_tracked.value}"
         if server.rising and not failure:
-            return "waiting for its health checks to pass"
+            overdue = f"health check overdue: {request} has no response, while other servers respond"
+            return overdue if (service, server.name) in self.overdue else "waiting for its health checks to pass"
         if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
             return failure.value or "not by its check"
         if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):

@@ -38,6 +38,7 @@ from rosterd.reconcile.deployer import ConfigDeployer
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
 from rosterd.reconcile.observer import MIN_SERVERS, AgentListener, Observer, PollSchedule
+from rosterd.reconcile.overdue_checks import OverdueChecks
 from rosterd.reconcile.planning.diff import is_settled
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
@@ -140,6 +141,9 @@ class Reconciler:
             wake=partial(self.wake, "poll"),
             clock=clock,
         )
+        self.overdue = OverdueChecks(
+            socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
+        )
         self.certificates = CertificateKeeper(deps.runtime, clock, time.time)
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.deployer = ConfigDeployer(
@@ -193,12 +197,24 @@ class Reconciler:
             running = await self.observer.poll(interval_s)
         if running is not None:
             self.deployer.on_haproxy_alive()
+            await self._follow_checks(running)
         elif self.observer.has_exited:
             await self.deployer.on_haproxy_exit()
         if self.observer.was_away:
             self.deployer.on_haproxy_back()
         if found := running or self.observer.relayed:
             await self.decider.inherit(found, self._clock())
+
+    async def _follow_checks(self, running: Running) -> None:
+        revision, factors = self.rollout.last_good_or_candidate, self.decider.check_interval_factors
+        if await self.overdue.see(running, revision, factors, self._clock()):
+            self.polls.request_now(self._clock())
+        elif self.overdue.next_poll_s is not None:
+            self.polls.request_in_quiet(self.overdue.next_poll_s, running, self._clock())
+
+    def _poll_at_once(self) -> None:
+        self.polls.request_now(self._clock())
+        self.wake("poll")
 
     def _take_edits(self) -> None:
         if self._must_reread:
@@ -284,13 +300,15 @@ class Reconciler:
             certificate=self.certificates.reason_to_reload(running.pid) if running else "",
             polled_at=self.observer.polled_at,
             latency_s=self.observer.latency_s,
+            lost_checks=self.overdue.take_lost(),
         )
         if not worker.by_reload:  # a reload can only set the configured weights
             outcome, proven = await self._weigh(outcome, proven, now)
         planned = await self._steps.run(partial(self.planner.plan, outcome, proven, worker, now))
         self._journal.planned(planned.plan)
         log_not_applied(before, planned)
-        if planned.plan is not None and self.planner.is_drift(planned, outcome.desired) and not worker.certificate:
+        has_cause = worker.certificate or worker.lost_checks
+        if planned.plan is not None and self.planner.is_drift(planned, outcome.desired) and not has_cause:
             log_drift(planned.plan)
         return planned
 
@@ -452,6 +470,7 @@ class Reconciler:
             await self.flush()
         finally:
             stopped.cancel()
+            self.overdue.close()
             await self.deployer.close()
 
     async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:
@@ -599,7 +618,8 @@ class Reconciler:
 
     @property
     def _check_details(self) -> CheckDetails:
-        return CheckDetails(self.rollout.last_good_or_candidate.check_requests, self.observer.check_statuses)
+        requests = self.rollout.last_good_or_candidate.check_requests
+        return CheckDetails(requests, self.observer.check_statuses, self.overdue.out)
 
     @property
     def _stale_at(self) -> float | None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 from rosterd.errors import ProxyGarbled
 from rosterd.model import (
@@ -96,15 +96,20 @@ def lines_of(action: Action) -> tuple[str, ...]:
     if isinstance(action, HostChange | AddBackend | RemoveBackend):
         return tuple(_of_service(action))
     if isinstance(action, IgnoreChecks):
-        return (_line("disable", "health", label), _line("set", "server", label, "health", "up"))
+        return (_line("disable", "health", label), health_line(action.service, action.name, "up"))
     if isinstance(action, SetState) and action.awaits_check:
         # A server leaves maintenance as up. "stopping" would still admit the requests that have its cookie.
-        return (_line(*_words(action, label)), _line("set", "server", label, "health", "down"))
+        return (_line(*_words(action, label)), health_line(action.service, action.name, "down"))
     if isinstance(action, EnableAgent):
         # HAProxy starts the agent of a server from the file in the state "up". HAProxy 2.6 starts the agent of an added
         # server in the state "down", which takes effect after the next maintenance.
         return (_line("enable", "agent", label), _line("set", "server", label, "agent", "up"))
     return (_line(*_words(action, label)),)
+
+
+def health_line(service: str, name: str, health: Literal["up", "down"]) -> str:
+    """Return the command that sets a server's health until its checks change it."""
+    return _line("set", "server", f"{service}/{name}", "health", health)
 
 
 def _of_service(action: HostChange | AddBackend | RemoveBackend) -> Iterator[str]:

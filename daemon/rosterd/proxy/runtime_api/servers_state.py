@@ -167,6 +167,16 @@ def parse_servers_state(text: str) -> Mapping[str, Mapping[str, RunningServer]]:
     return _known_rows(tuple(header)).backends(lines)
 
 
+def checks_under_way(text: str) -> Mapping[str, Sequence[str]]:
+    """Return the servers whose check is running, by backend. `StateRows` hides this, since it differs in each poll."""
+    header, lines = _state_table(text, _STATE_COLUMNS)
+    found: dict[str, list[str]] = {}
+    for line in lines:
+        if f" {_RUNS} " in line and (row := _state_row(header, line))[CHECK] == _RUNS:
+            found.setdefault(row["be_name"], []).append(row["srv_name"])
+    return found
+
+
 @lru_cache(maxsize=1)
 def _known_rows(columns: Sequence[str]) -> StateRows:
     """Return the process-wide cache for responses with these columns."""

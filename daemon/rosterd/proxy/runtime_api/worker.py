@@ -26,7 +26,7 @@ from rosterd.model import (
 from rosterd.model.layered import with_changes
 from rosterd.model.running import CheckFailure
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line, number, read_address
-from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_servers_state
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, checks_under_way, parse_servers_state
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, SHOW_SERVER_STAT, parse_sessions
 
 SHOW_INFO = "show info"
@@ -79,6 +79,7 @@ def parse_observation(text: str) -> Running:
         backends=parse_servers_state(servers_text),
         sessions=parse_sessions(stat_text) if stat_text.strip() else {},
         stopping=info.stopping,
+        checking=checks_under_way(servers_text),
     )
 
 
@@ -200,7 +201,7 @@ class PartialQuery:
             changes = {name: server for (of, name), server in found.items() if of == service}
             gone = [name for of, name in self.ids if of == service and name not in changes]
             backends[service] = with_changes(backends.get(service, {}), changes, gone)
-        return replace(before, backends=backends, sessions=sessions, stopping=info.stopping)
+        return replace(before, backends=backends, sessions=sessions, stopping=info.stopping, checking=None)
 
 
 _NEEDING_MORE = frozenset({"agent-check", "track"})

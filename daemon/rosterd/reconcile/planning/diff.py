@@ -5,7 +5,8 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 
 - A new server has its weight at once, and HAProxy sends it no request before its first check has passed. One with an
   agent check or `init-state`, or whose addition was interrupted, gets its weight after that check.
-- A server whose first check HAProxy has skipped is removed and added again, which starts a check at once.
+- A server whose first check HAProxy has skipped, or whose check is lost, is removed and added again, which starts a
+  check at once.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
   drain deadline.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
@@ -82,6 +83,8 @@ class PlanningContext:
     """Since when each undesired server gets no new requests."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when the first check of a server has been due without beginning."""
+    lost: frozenset[ServerKey] = frozenset()
+    """Servers that are down although they respond, because they never responded to HAProxy's running check."""
     refused: Mapping[Action, str] = field(default_factory=dict)
     check_s: float = math.inf
     """The time within which a first check should begin."""
@@ -138,12 +141,14 @@ class RuntimeStep:
         forced: dict[str, set[str]] = {}
         for service, name in self._desired.forced:
             forced.setdefault(service, set()).add(name)
+        lost = self._context.lost
         additions = []
         for backend in self._desired.backends:
             found = self._running.backends.get(backend.service, {})
             if not found and self._config_differs:
                 continue  # it may not even be there yet
             names = dirty.names[backend.service].union(forced.get(backend.service, ()))
+            names = names.union(name for service, name in lost if service == backend.service and name in found)
             if not names:
                 continue
             wanted = backend.by_name
@@ -192,6 +197,10 @@ class RuntimeStep:
 
     def _update(self, service: str, server: Server, found: RunningServer) -> None:
         name = server.name
+        if (service, name) in self._context.lost and found.state is AdminState.READY and not found.up:
+            self._take_out(service, name, found.weight)
+            self._act(RemoveServer(service, name))
+            return
         if server.id != found.id:
             detail = f"{service}/{name}: id {found.id} to {server.id}"
             self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))

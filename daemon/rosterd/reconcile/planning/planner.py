@@ -337,6 +337,7 @@ class WorkerState:
     certificate: str = ""
     polled_at: float = math.inf
     latency_s: float = 0.0
+    lost_checks: frozenset[ServerKey] = frozenset()
 
 
 class Planner:
@@ -425,6 +426,7 @@ class Planner:
                 now,
                 departed=transitions.departed,
                 unchecked=transitions.unchecked,
+                lost=worker.lost_checks,
                 refused=worker.refused,
                 polled_at=worker.polled_at,
                 latency_s=worker.latency_s,
