@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -23,6 +24,7 @@ from rosterd.certificates.pem import read_certificate
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from tests.support.authority import authority
+from tests.support.handshake import certificate_shown
 from tests.support.haproxy_process import HAProxyProcess
 
 AUTHORITY = authority()
@@ -37,6 +39,7 @@ class Running:
 
     socket: HAProxySocket
     directory: Path
+    address: str
 
     def loaded(self) -> dict[str, Loaded]:
         """Return the certificates that HAProxy has loaded."""
@@ -56,7 +59,7 @@ def running(directory: Path, sites: Mapping[str, Certificate]) -> Iterator[Runni
     haproxy.config.write_text(haproxy.text("s", "frontend tls", f"    {bind}"), encoding="utf-8")
     haproxy.start()
     try:
-        yield Running(HAProxySocket(haproxy.runtime_socket, 30.0), copies)
+        yield Running(HAProxySocket(haproxy.runtime_socket, 30.0), copies, haproxy.address)
     finally:
         haproxy.stop()
 
@@ -79,6 +82,31 @@ def test_certificate_is_added_replaced_and_removed(haproxy: Running, file: str) 
     assert haproxy.loaded() == before
     haproxy.change(DEFAULT_CERTIFICATE, CopyChange.REPLACE, FIRST)
     assert haproxy.loaded() == {DEFAULT_CERTIFICATE: Loaded(FIRST.serial, (FIRST.fingerprint, 2))}
+
+
+@pytest.mark.parametrize(
+    ("key", "form"),
+    [
+        ("rsa-pss", ""),
+        ("rsa-pss -pkeyopt rsa_pss_keygen_md:sha384 -pkeyopt rsa_pss_keygen_mgf1_md:sha384", ""),
+        ("ed25519", "-addtrust serverAuth -trustout"),
+    ],
+)
+def test_uncommon_key_is_served_from_the_copy_and_renewed(tmp_path: Path, key: str, form: str) -> None:
+    def openssl(arguments: str) -> bytes:
+        return subprocess.run(["openssl", *arguments.split()], cwd=tmp_path, capture_output=True, check=True).stdout
+
+    def made() -> tuple[Certificate, bytes]:
+        openssl(f"req -x509 -newkey {key} -nodes -subj /CN=www.example.org -keyout key -out crt")
+        certificate = read_certificate(openssl(f"x509 -in crt {form}"), (tmp_path / "key").read_bytes())
+        return certificate, openssl("x509 -in crt -outform DER")
+
+    (first, first_der), (second, second_der) = made(), made()
+    assert read_certificate(first.pem) == first
+    with running(tmp_path, {DEFAULT_CERTIFICATE: first}) as haproxy:
+        assert certificate_shown((haproxy.address, 8443), "www.example.org") == first_der
+        haproxy.change(DEFAULT_CERTIFICATE, CopyChange.REPLACE, second)
+        assert certificate_shown((haproxy.address, 8443), "www.example.org") == second_der
 
 
 def test_certificate_that_haproxy_cannot_use_is_refused_and_changes_nothing(haproxy: Running) -> None:

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
     load_der_private_key,
 )
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import NameOID, PublicKeyAlgorithmOID
 
 from rosterd.certificates.changes import PLACEHOLDER_NAME, BadCertificate, Certificate, KeyMissing
 from rosterd.escaping import escaped
@@ -33,8 +33,13 @@ MAX_CERTIFICATES = 100
 
 # A body ends at the next boundary, so the time is linear even if no block is closed.
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:(?!-----).)*+)(-----END \1-----)?", re.DOTALL)
-_CERTIFICATE_LABELS = (b"CERTIFICATE", b"X509 CERTIFICATE")
+_TRUSTED = b"TRUSTED CERTIFICATE"
+_CERTIFICATE_LABELS = (b"CERTIFICATE", b"X509 CERTIFICATE", _TRUSTED)
+_UNREADABLE_KEY = "the key is damaged, incomplete, or of an unknown kind"
 _DAMAGED = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
+
+_PSS_IN_PKCS8 = re.compile(rb"\x30\x82..\x02\x01\x00\x30.\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", re.DOTALL)
+"""The beginning of a key in PKCS#8 whose algorithm is RSASSA-PSS."""
 
 _MIN_RSA_BITS, _MAX_RSA_BITS = 2048, 16384
 _MIN_CURVE_BITS = 224
@@ -60,10 +65,11 @@ def read_certificate(content: bytes, key_file: bytes = b"", issuer_file: bytes =
         raise BadCertificate("a certificate in it is damaged or incomplete") from None
 
 
-def _checked(certificates: list[x509.Certificate], key: PrivateKeyTypes | None) -> Certificate:
+def _checked(certificates: list[x509.Certificate], key_der: bytes | None) -> Certificate:
     first = certificates[0]
-    if key is None:
+    if key_der is None:
         raise KeyMissing(is_optional=_is_authority(first))
+    key = _loaded(key_der)
     if _der(first.public_key()) != _der(key.public_key()):
         raise BadCertificate(f"the key is not that of its first certificate, {_subject(first)}")
     for number, (issued, issuer) in enumerate(pairwise(certificates), 2):
@@ -77,7 +83,23 @@ def _checked(certificates: list[x509.Certificate], key: PrivateKeyTypes | None) 
     names = _names_of(first)
     if not names:
         raise BadCertificate("the certificate has no host name")
-    return _certificate(certificates, key, names)
+    return _certificate(certificates, _pss_pem(key_der) if _is_pss(first) else _key_pem(key), names)
+
+
+def _is_pss(certificate: x509.Certificate) -> bool:
+    return certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS
+
+
+def _key_pem(key: PrivateKeyTypes) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def _pss_pem(der: bytes) -> bytes:
+    """Return the key as it was given: the library would write a plain RSA key, which OpenSSL takes for another one."""
+    if not _PSS_IN_PKCS8.match(der):
+        raise BadCertificate("the certificate is for RSA-PSS, but the key is plain RSA: use the original key file")
+    lines = (binascii.b2a_base64(der[at : at + 48]) for at in range(0, len(der), 48))
+    return b"".join((b"-----BEGIN PRIVATE KEY-----\n", *lines, b"-----END PRIVATE KEY-----\n"))
 
 
 def stand_in() -> Certificate:
@@ -95,10 +117,10 @@ def stand_in() -> Certificate:
         .not_valid_after(now + timedelta(days=_STAND_IN_DAYS))
         .sign(key, hashes.SHA256())
     )
-    return _certificate([made], key, _names_of(made))
+    return _certificate([made], _key_pem(key), _names_of(made))
 
 
-def _certificate(certificates: list[x509.Certificate], key: PrivateKeyTypes, names: tuple[str, ...]) -> Certificate:
+def _certificate(certificates: list[x509.Certificate], key_pem: bytes, names: tuple[str, ...]) -> Certificate:
     first = certificates[0]
     return Certificate(
         names=names,
@@ -107,13 +129,8 @@ def _certificate(certificates: list[x509.Certificate], key: PrivateKeyTypes, nam
         fingerprint=first.fingerprint(hashes.SHA1()).hex().upper(),  # noqa: S303  the one that HAProxy shows
         chain_length=len(certificates) - 1,
         # Written anew: an empty line would end the text in a command, and HAProxy would quote the rest in its answer.
-        pem=b"".join(
-            (
-                *(each.public_bytes(Encoding.PEM) for each in certificates),
-                key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
-            )
-        ),
-        key_type=type(first.public_key()).__name__,
+        pem=b"".join((*(each.public_bytes(Encoding.PEM) for each in certificates), key_pem)),
+        key_type="RSA-PSS" if _is_pss(first) else type(first.public_key()).__name__,
         serial=abs(first.serial_number),
     )
 
@@ -130,25 +147,39 @@ def _decoded(body: bytes) -> bytes:
 
 
 def _certificates_in(blocks: list[tuple[bytes, bytes]]) -> list[x509.Certificate]:
-    bodies = [body for label, body in blocks if label in _CERTIFICATE_LABELS]
+    bodies = [(label, body) for label, body in blocks if label in _CERTIFICATE_LABELS]
     if len(bodies) > MAX_CERTIFICATES:
         raise BadCertificate(f"it has {len(bodies)} certificates, the limit is {MAX_CERTIFICATES}: keep only the chain")
-    return [x509.load_der_x509_certificate(_decoded(body)) for body in bodies]
+    ders = (_without_trust(_decoded(body)) if label == _TRUSTED else _decoded(body) for label, body in bodies)
+    return [x509.load_der_x509_certificate(der) for der in ders]
 
 
-def _key_in(blocks: list[tuple[bytes, bytes]]) -> PrivateKeyTypes | None:
-    """Return the first private key. No error has the library's own text, which could quote the key."""
+def _without_trust(der: bytes) -> bytes:
+    """Return the certificate without the trust settings that OpenSSL appends to it."""
+    return der[: 4 + int.from_bytes(der[2:4])] if der.startswith(b"\x30\x82") else der
+
+
+def _key_in(blocks: list[tuple[bytes, bytes]]) -> bytes | None:
+    """Return the first private key, in DER."""
     for label, body in blocks:
         if not label.endswith(b"PRIVATE KEY"):
             continue
         if label.startswith(b"ENCRYPTED") or b"Proc-Type:" in body:
             raise BadCertificate("the key has a passphrase, and HAProxy cannot ask for it: remove it with openssl pkey")
         try:
-            # The library's primality tests take up to seconds for each key; `_require_working` replaces them.
-            return load_der_private_key(_decoded(body), None, unsafe_skip_rsa_key_validation=True)
-        except (*_DAMAGED, InternalError):
-            raise BadCertificate("the key is damaged, incomplete, or of an unknown kind") from None
+            return _decoded(body)
+        except ValueError:
+            raise BadCertificate(_UNREADABLE_KEY) from None
     return None
+
+
+def _loaded(der: bytes) -> PrivateKeyTypes:
+    """No error has the library's own text, which could quote the key."""
+    try:
+        # The library's primality tests take up to seconds for each key; `_require_working` replaces them.
+        return load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    except (*_DAMAGED, InternalError):
+        raise BadCertificate(_UNREADABLE_KEY) from None
 
 
 def _require_working(key: PrivateKeyTypes) -> None:
