@@ -7,7 +7,6 @@ HAProxy that starts without the daemon spreads the traffic over all servers.
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
@@ -25,9 +24,8 @@ from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, counters_in
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.settings import CheckSettings, ServiceSettings
+from rosterd.settings import ServiceSettings
 from rosterd.system.event_loop import in_slices, pause
-from rosterd.system.unverified_tls import unverified_tls
 from rosterd.telemetry.events import MAX_LISTED, MAX_SINGLE_SERVERS
 from rosterd.weights.effective import Facts, Weights, weigh
 from rosterd.weights.ejection import Counters, Ejection, Outliers, outliers_after
@@ -39,14 +37,8 @@ log = structlog.get_logger(__name__)
 
 CHECK_EVERY_S: Final = 1.0
 
-CONNECT_WITHIN_S: Final = 2.0
-"""A server without TLS may never answer a handshake."""
-
 OwnCheck = Callable[[Server, ServiceSettings], Awaitable[bool]]
 """Makes the request of a service's check to a server; returns whether the server passes."""
-
-_MAX_ANSWER: Final = 16384
-"""HAProxy does not read more of an answer either."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -78,48 +70,6 @@ class LoneServers:
         if passing != self.passing:
             self.passing = passing
             self.changed()
-
-
-async def passes(server: Server, service: ServiceSettings) -> bool:
-    """Return whether a server answers as its service's check requires, in plain text or over TLS.
-
-    The template decides which of them HAProxy uses, and whether it verifies the certificate. If the server passes here,
-    HAProxy checks it again.
-    """
-    return await _passes_by(None, server, service) or await _passes_by(unverified_tls(), server, service)
-
-
-async def _passes_by(tls: ssl.SSLContext | None, server: Server, service: ServiceSettings) -> bool:
-    check = service.check
-    try:
-        async with asyncio.timeout(check.timeout_s):
-            async with asyncio.timeout(CONNECT_WITHIN_S):
-                reader, writer = await asyncio.open_connection(str(server.address), check.port or server.port, ssl=tls)
-            try:
-                return await (_answers_http if service.mode == "http" else _answers_tcp)(check, reader, writer)
-            finally:
-                writer.close()
-    except (OSError, ValueError):  # ValueError: the line of the status does not end
-        return False
-
-
-async def _answers_http(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-    version = f"HTTP/1.1\r\nHost: {check.host}\r\nConnection: close" if check.host else "HTTP/1.0"
-    writer.write(f"{check.method} {check.path} {version}\r\nUser-Agent: rosterd-health-check\r\n\r\n".encode())
-    answer, _, rest = (await reader.readline()).decode("latin-1").partition(" ")
-    ranges = (each.split("-") for each in str(check.status).split(","))
-    return answer.startswith("HTTP/") and any(each[0] <= rest[:3] <= each[-1] for each in ranges)
-
-
-async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-    writer.write(check.send.encode())
-    answer, expected = b"", check.expect.encode()
-    while expected not in answer:
-        part = await reader.read(_MAX_ANSWER)
-        if not part or len(answer) > _MAX_ANSWER:
-            return False
-        answer += part
-    return True
 
 
 WATCHED_SHARE: Final = 0.1

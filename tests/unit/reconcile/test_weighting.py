@@ -12,10 +12,11 @@ from rosterd.config.rollout import Rollout
 from rosterd.model import EnableChecks, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput
+from rosterd.proxy.own_check import passes
 from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.weighting import Weighting, passes
+from rosterd.reconcile.weighting import Weighting
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd.weights.ejection import Ejection, Outliers
 from tests.support.deciding import web

@@ -11,13 +11,19 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import AdminState, Server
-from rosterd.reconcile.weighting import passes
+from rosterd.proxy.own_check import passes
 from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.settings.schema import effective_service
 from tests.support.authority import authority
 
 TCP = {"mode": "tcp", "bind": "127.0.0.1:1"}
 PING = {**TCP, "check": {"send": "PING\r\n", "expect": "+PONG"}}
+H2 = {"protocol": "h2"}
+
+
+def h2_headers(block: str) -> bytes:
+    """Return a HEADERS frame with these hexadecimal fields."""
+    return len(bytes.fromhex(block)).to_bytes(3) + bytes.fromhex(f"01 04 00000001 {block}")
 
 
 async def check(
@@ -53,6 +59,15 @@ async def check(
         (b"HTTP/1.1 401 Login\r\n\r\n", {}, True),
         (b"HTTP/1.1 401 Login\r\n\r\n", {"check": {"path": "/"}}, False),
         (b"HTTP/1.1 503 Broken\r\n\r\n", {}, False),
+        (b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", {}, True),
+        (b"HTTP/1.1 400 Plain request to a TLS port\r\n\r\n", {"server_tls": {"verify": False}}, False),
+        (b"HTTP/1.1 200 OK\r\n\r\n", H2, False),
+        (h2_headers("88"), H2, True),
+        (h2_headers("8e"), H2, False),
+        (h2_headers("3fe11f 48 82 6402"), H2 | {"check": {"status": 302}}, True),
+        (h2_headers("48 83 6c0cff"), H2 | {"check": {"status": 503}}, True),
+        (h2_headers("08 03 313033") + h2_headers("40 07 3a737461747573 03 323031"), H2, True),
+        (h2_headers(""), H2, False),
         (b"200 220\r\n", {}, False),
         (b"", {}, False),
         (None, {}, False),

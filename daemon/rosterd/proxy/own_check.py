@@ -1,0 +1,111 @@
+"""The daemon's own health check of a server: the request that the shipped template has HAProxy make."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from typing import Final
+
+from rosterd.model import Server
+from rosterd.proxy import http2
+from rosterd.settings import CheckSettings, ServiceSettings
+from rosterd.settings.servers import ServerTlsSettings
+
+CONNECT_WITHIN_S: Final = 2.0
+"""A server without TLS may never answer a handshake."""
+
+_MAX_ANSWER: Final = 16384
+"""HAProxy does not read more of an answer either."""
+
+_OF_A_TEMPLATE: Final = ServerTlsSettings(verify=False)
+
+
+async def passes(server: Server, service: ServiceSettings) -> bool:
+    """Return whether a server answers as its service's check requires; `service` has its effective values.
+
+    Without `server_tls`, a template may still use TLS. If the server passes here, HAProxy checks it again.
+    """
+    if service.server_tls:
+        return await _passes_by(service.server_tls, server, service)
+    return await _passes_by(None, server, service) or await _passes_by(_OF_A_TEMPLATE, server, service)
+
+
+async def _passes_by(tls: ServerTlsSettings | None, server: Server, service: ServiceSettings) -> bool:
+    check = service.check
+    try:
+        async with asyncio.timeout(check.timeout_s):
+            context = await asyncio.to_thread(_context, tls, service.protocol) if tls else None
+            async with asyncio.timeout(CONNECT_WITHIN_S):
+                reader, writer = await asyncio.open_connection(
+                    str(server.address), check.port or server.port, ssl=context, server_hostname=tls and tls.name
+                )
+            try:
+                return await _answers(service, reader, writer)
+            finally:
+                writer.close()
+    except (OSError, EOFError, ValueError):  # ValueError: the response is not one of this protocol
+        return False
+
+
+def _context(tls: ServerTlsSettings, protocol: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = tls.verify and bool(tls.name)
+    if not tls.verify:
+        context.verify_mode = ssl.CERT_NONE
+    elif tls.ca_file:
+        context.load_verify_locations(tls.ca_file)
+    else:
+        context.load_default_certs()
+    if tls.certificate_file:
+        key = tls.certificate_file.with_name(f"{tls.certificate_file.name}.key")  # HAProxy looks there too
+        context.load_cert_chain(tls.certificate_file, key if key.exists() else None, password="")
+    if protocol == "h2":
+        context.set_alpn_protocols(["h2"])
+    return context
+
+
+async def _answers(service: ServiceSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
+    check = service.check
+    if service.mode == "tcp":
+        return await _answers_tcp(check, reader, writer)
+    tls = writer.get_extra_info("ssl_object")
+    is_h2 = tls.selected_alpn_protocol() == "h2" if tls else service.protocol == "h2"
+    status = await (_status_by_h2 if is_h2 else _status_by_h1)(check, reader, writer)
+    ranges = (each.split("-") for each in str(check.status).split(","))
+    return any(int(each[0]) <= status <= int(each[-1]) for each in ranges)
+
+
+def _headers(check: CheckSettings) -> dict[str, str]:
+    grpc = {"content-type": "application/grpc", "te": "trailers"} if str(check.method) == "POST" else {}
+    return {"user-agent": "rosterd-health-check", **grpc}
+
+
+async def _status_by_h1(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
+    version = f"HTTP/1.1\r\nHost: {check.host}\r\nConnection: close" if check.host else "HTTP/1.0"
+    headers = "".join(f"{name}: {value}\r\n" for name, value in _headers(check).items())
+    writer.write(f"{check.method} {check.path} {version}\r\n{headers}\r\n".encode())
+    while True:
+        protocol, _, rest = (await reader.readline()).decode("latin-1").partition(" ")
+        if not protocol.startswith("HTTP/"):
+            raise ValueError("no status line")
+        if (status := int(rest[:3])) >= 200:
+            return status
+        while (await reader.readline()).strip():  # the rest of an interim response, such as early hints
+            pass
+
+
+async def _status_by_h2(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
+    scheme = "https" if writer.get_extra_info("ssl_object") else "http"
+    target = {":method": check.method, ":scheme": scheme, ":authority": str(check.host), ":path": str(check.path)}
+    return await http2.status_of({**target, **_headers(check)}, reader, writer)
+
+
+async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
+    writer.write(check.send.encode())
+    answer, expected = b"", check.expect.encode()
+    while expected not in answer:
+        part = await reader.read(_MAX_ANSWER)
+        if not part or len(answer) > _MAX_ANSWER:
+            return False
+        answer += part
+    return True
