@@ -144,13 +144,13 @@ groups:
           description: '{{ $value }} times in ten minutes; changes of servers need none.'
           runbook: docs/troubleshooting.md#too-many-reloads
       - alert: RosterdOldWorkers
-        expr: rosterd_haproxy_old_workers > 5
+        expr: rosterd_haproxy_old_workers > 5 unless rosterd_reload_postponed == 0
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: '{{ $value }} old workers still run'
-          description: 'They keep connections that do not end, and use memory.'
+          description: 'They keep connections that do not end, and hold up a reload.'
           runbook: docs/troubleshooting.md#old-workers-stay
       - alert: RosterdCertificateExpires
         expr: rosterd_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -384,6 +384,12 @@ tests:
     input_series:
       - series: 'rosterd_haproxy_old_workers{instance="b1", job="rosterd"}'
         values: '1x5 7x30'
+      - series: 'rosterd_reload_postponed{instance="b1", job="rosterd"}'
+        values: '1x35'
+      - series: 'rosterd_haproxy_old_workers{instance="b2", job="rosterd"}'
+        values: '10x35'
+      - series: 'rosterd_reload_postponed{instance="b2", job="rosterd"}'
+        values: '0x35'
     alert_rule_test:
       - eval_time: 20m
         alertname: RosterdOldWorkers
@@ -397,7 +403,7 @@ tests:
               job: rosterd
             exp_annotations:
               summary: '7 old workers still run'
-              description: 'They keep connections that do not end, and use memory.'
+              description: 'They keep connections that do not end, and hold up a reload.'
               runbook: 'docs/troubleshooting.md#old-workers-stay'
   - interval: 1m
     input_series:

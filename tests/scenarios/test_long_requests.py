@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -71,6 +72,43 @@ def only_old_worker(balancer: Balancer) -> list[Json]:
     """Return the old workers if there is exactly one."""
     found = old_workers(balancer)
     return found if len(found) == 1 else []
+
+
+def test_reload_at_the_limit_ends_the_oldest_worker_alone(balancer: Balancer) -> None:
+    balancer.settings["reload"] |= {"max_old_workers": 2, "on_worker_limit": "end_oldest"}
+    where = balancer.haproxy.address, balancer.haproxy.port
+    with ExitStack() as stack:
+        websockets = []
+        for number in range(3):
+            assert all(each.is_open() for each in websockets)
+            balancer.wait_converged()
+            websockets.append(stack.enter_context(LongRequest.websocket(*where, LIVE)))
+            reload(balancer, number)
+        balancer.until(lambda: len(balancer.haproxy.workers()) == 3, "the end of the oldest worker", 10)
+        assert [each.is_open() for each in websockets] == [False, True, True]
+        assert len(balancer.daemon.events("old_worker.ended")) == 1
+        assert "mworker-max-reloads" not in balancer.haproxy.config.read_text(encoding="utf-8")
+
+        websockets[2].close()  # below the limit, the number of reloads ends no worker
+        for number in range(3, 6):
+            balancer.until(lambda: len(balancer.haproxy.workers()) == 2, "one old worker", 10)
+            reload(balancer, number)
+        assert websockets[1].is_open()
+    assert balancer.daemon.events("reload.postponed") == []
+    assert len(balancer.daemon.events("proxy.reloaded")) == 6
+
+
+def test_member_that_left_loses_its_connections_in_an_old_worker(tmp_path: Path) -> None:
+    with Balancer(tmp_path, {"proxy": {"hard_stop_after_s": 600, "drain_timeout_s": 1}}) as balancer:
+        balancer.start()
+        webs = [balancer.add_web_agent(LongServer.start(free_address())) for _ in range(2)]
+        balancer.wait_served(*webs)
+        where = balancer.haproxy.address, balancer.haproxy.port
+        with LongRequest.websocket(*where, LIVE) as first, LongRequest.websocket(*where, LIVE) as second:
+            reload(balancer, 1)
+            webs[0].agent.interrupt()
+            assert balancer.daemon.wait_event("old_worker.sessions_cut", within=30)["sessions"] == 1
+            assert first.is_open() is not second.is_open()
 
 
 def test_reload_waits_for_old_workers_while_memory_is_short(balancer: Balancer) -> None:

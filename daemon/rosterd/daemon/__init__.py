@@ -92,7 +92,7 @@ async def _run(settings_file: Path | None, settings: Settings, process: _Process
     edits = await build_edits(settings_file, settings, renderer, watcher.follow)
     deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
     reconciler, metrics = Reconciler(deps), deps.journal.metrics
-    old_workers = build_old_workers(settings.proxy, edits.rollout, reconciler.haproxy, metrics)
+    old_workers = build_old_workers(settings.proxy, reconciler, metrics)
     stop = asyncio.Event()
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(handling_signals(stop, reconciler))

@@ -20,7 +20,6 @@ from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import IncrementalRenderer, Renderer, combine_edit
-from rosterd.config.rollout import Rollout
 from rosterd.daemon.lifecycle import Part
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.model import Snapshot
@@ -32,11 +31,10 @@ from rosterd.proxy.server_use import close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.journal import Journal
-from rosterd.reconcile.old_workers import OldWorkers
+from rosterd.reconcile.old_workers import OldWorkers, gone_members
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.state import HAProxyState
 from rosterd.serf import balancer_query, server_use_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
 from rosterd.serf.rpc import ask_balancers, round_trips
@@ -89,15 +87,22 @@ def build_dependencies(
     )
 
 
-def build_old_workers(proxy: ProxySettings, rollout: Rollout, haproxy: HAProxyState, metrics: Metrics) -> OldWorkers:
+def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Metrics) -> OldWorkers:
     """Build the part that ends old workers, by the settings that HAProxy was last proven to run."""
+    rollout, haproxy = reconciler.rollout, reconciler.haproxy
+
+    def gone() -> frozenset[str]:
+        before = time.monotonic() - rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
+        return gone_members(reconciler.membership.table.entries.values(), haproxy.running, before)
 
     def stops() -> Mapping[str, float]:
         settings = rollout.last_good_or_candidate.settings
         return earlier_stops(settings.proxy, settings.services)
 
     master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
-    return OldWorkers(master, stops, lambda: haproxy.running.pid if haproxy.running else None, metrics, time.monotonic)
+    return OldWorkers(
+        master, stops, lambda: haproxy.running.pid if haproxy.running else None, metrics, time.monotonic, gone
+    )
 
 
 def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Answer]:

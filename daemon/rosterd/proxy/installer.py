@@ -88,18 +88,18 @@ class Installer:
         self._reader = FileReader()
         self._rejecting = asyncio.Lock()
 
-    async def reload(self, text: str, max_old_workers: int) -> Applied:
-        """Make HAProxy run `text`, and return the proof.
+    async def reload(self, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
+        """Make HAProxy run `text`, and return the proof. `ends_oldest` makes room among the old workers.
 
         Raises `ReloadPostponed` while `max_old_workers` old workers still run, `ProxyUnreachable`, `ConfigRefused`,
         `ProxyBinaryError` or `ConfigFileError`, all of them before anything has changed; `ReloadFailed` or
         `ProxyGarbled` after the last known good text was restored.
         """
-        applied = await self._reload(text, max_old_workers)
+        applied = await self._reload_within(text, max_old_workers, ends_oldest=ends_oldest)
         await self.confirm(text)
         return applied
 
-    async def reload_by(self, aside: str, text: str, max_old_workers: int) -> Applied:
+    async def reload_by(self, aside: str, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Reload twice, first to `aside` and then to `text`, so that the second worker opens new listeners.
 
         A new worker inherits the listeners of the worker before it, including a socket whose file was deleted. The
@@ -107,9 +107,9 @@ class Installer:
         count as an old worker.
         """
         before = self.file.read()
-        await self._reload(aside, max_old_workers)
+        await self._reload_within(aside, max_old_workers, ends_oldest=ends_oldest)
         try:
-            applied = await self._reload(text, max_old_workers + 1)
+            applied = await self._reload_within(text, max_old_workers + 1, ends_oldest=ends_oldest)
         except ProxyError as failure:
             if self.file.read() == aside:
                 await self._restore(before, failure)
@@ -117,9 +117,24 @@ class Installer:
         await self.confirm(text)
         return applied
 
-    async def _reload(self, text: str, max_old_workers: int) -> Applied:
+    async def _reload_within(self, text: str, max_old_workers: int, *, ends_oldest: bool) -> Applied:
+        """The daemon may not signal HAProxy's workers, so the master ends them, by a line for this reload alone.
+
+        As a fixed line, it would also end a single old worker after so many reloads.
+        """
+        processes = await (self.master.processes() if ends_oldest else self.ready_processes(max_old_workers))
+        ended = sorted(processes.old_workers, key=lambda worker: worker.reloads)[max_old_workers - 1 :]
+        if not ended:
+            return await self._reload(text, processes)
+        applied = await self._reload(f"{text}global\n    mworker-max-reloads {ended[0].reloads}\n", processes)
+        for worker in ended:
+            log.warning("old_worker.ended", pid=worker.pid, max_old_workers=max_old_workers)
+        with suppress(ProxyError):  # a later pass finds the difference, and writes the file
+            await self.follow(text)
+        return applied
+
+    async def _reload(self, text: str, processes: Processes) -> Applied:
         before = self.file.read()
-        processes = await self.ready_processes(max_old_workers)
         await self._check_start(text, processes.version)
         followed = await self.follow(text)
         tail = self.master.stderr_tail()

@@ -61,7 +61,7 @@ async def read_workers(master: Master, names: Collection[str], services: Collect
         is_old, unassigned = worker in processes.old_workers, 0
         if is_old and any(each.is_open for each in servers):
             answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
-            assigned = {session.client for session in sessions_in(answer) if session.server}
+            assigned = {session.connection for session in sessions_in(answer) if session.server}
             unassigned = max(0, connections_in(answer) - len(assigned))
         found.append(WorkerUse(worker.pid, is_old, servers, unassigned))
     if not processes.workers or (await master.processes()).workers != processes.workers:

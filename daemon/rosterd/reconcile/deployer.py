@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, TypeVar
 
 import structlog
@@ -50,6 +51,9 @@ T = TypeVar("T")
 
 POSTPONE_S = 0.25
 """How often a postponed reload checks whether old workers have exited."""
+
+SHORT_OF_MEMORY_S = 30.0
+"""How long the newest old worker has to finish its requests before a reload ends it for lack of memory."""
 
 
 class _Job(Debounce):
@@ -289,6 +293,7 @@ class ConfigDeployer:
         job.target = desired
 
     def cancel_reload(self) -> None:
+        self._set_postponed(False)
         self._reload.cancel()
         self._reload.target = None
 
@@ -298,7 +303,8 @@ class ConfigDeployer:
         if runs_at is None or runs_at > self._clock():
             return False
         try:
-            await self._installer.ready_processes(self._max_old_workers())
+            if not self._ends_oldest():
+                await self._installer.ready_processes(self._max_old_workers())
         except ReloadPostponed as error:
             self._postpone(plan, error)
             return False
@@ -313,13 +319,14 @@ class ConfigDeployer:
         `detour` is loaded first if the runtime socket has to be recreated. Raises `ReloadPostponed`.
         """
         installer, config, limit = self._installer, outcome.text, self._max_old_workers()
-        action = installer.reload(config, limit) if detour is None else installer.reload_by(detour, config, limit)
+        reload = installer.reload if detour is None else partial(installer.reload_by, detour)
+        action = reload(config, limit, ends_oldest=self._ends_oldest())
         try:
             applied = await self._attempt(action, outcome, plan)
         except ReloadPostponed as error:
             self._postpone(plan, error)
             raise
-        self._is_postponed = False
+        self._set_postponed(False)
         self._reload.fired(self._clock())
         self._reload.target = None
         if applied is None:
@@ -342,12 +349,23 @@ class ConfigDeployer:
     def _max_old_workers(self) -> int:
         return 1 if free_memory_ratio() < self._limits.min_free_memory_ratio else self._limits.max_old_workers
 
+    def _ends_oldest(self) -> bool:
+        limits, last = self._limits, self.last_reload
+        if limits.on_worker_limit == "wait":
+            return False
+        is_recent = last is not None and self._clock() < last.at + SHORT_OF_MEMORY_S
+        return not (is_recent and free_memory_ratio() < limits.min_free_memory_ratio)
+
     def _postpone(self, plan: Reload, error: ReloadPostponed) -> None:
         if not self._is_postponed:
             free = round(free_memory_ratio(), 3)
             log.warning("reload.postponed", reasons=shown_reasons(plan), error=str(error), free_memory_ratio=free)
-        self._is_postponed = True
+        self._set_postponed(True)
         self._reload.not_before = self._clock() + POSTPONE_S
+
+    def _set_postponed(self, is_postponed: bool) -> None:  # noqa: FBT001  the value itself
+        self._is_postponed = is_postponed
+        self._metrics.reload_postponed.set(is_postponed)
 
     def _record_reload(self, plan: Reload) -> None:
         self.last_reload = LastReload(self._clock(), tuple(shown_reasons(plan)), self._last_failure)

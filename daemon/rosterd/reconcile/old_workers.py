@@ -1,21 +1,22 @@
 """Tracks HAProxy's old workers, and closes the sessions of services whose time to finish is over.
 
 HAProxy's `hard-stop-after` ends a whole worker, and holds without the daemon. A service's shorter limit counts from
-when the daemon first sees the worker as old. The master is polled only from a change of workers until the last old one
-has exited.
+when the daemon first sees the worker as old. The sessions of a member that has left end as in the current worker, after
+`drain_timeout_s`. The master is polled only from a change of workers until the last old one has exited.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 import structlog
 
 from rosterd.errors import ProxyError
+from rosterd.model import Entry, Running, Status
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, by_master, sessions_in
+from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
 from rosterd.system.event_loop import pause
 from rosterd.telemetry.metrics import Metrics
@@ -28,8 +29,19 @@ MAX_COMMANDS = 50
 """Maximum number of commands in one line to HAProxy."""
 
 
+def gone_members(entries: Iterable[Entry], running: Running | None, before: float) -> frozenset[str]:
+    """Return the members that have not been alive since `before`, and that the current worker no longer has."""
+    if running is None:
+        return frozenset()
+    names = (each.name for each in entries if each.status is not Status.ALIVE and each.since <= before)
+    return frozenset(name for name in names if not any(name in each for each in running.backends.values()))
+
+
 class OldWorkers:
-    """`stops` returns the limit in seconds of each service that has less time than its worker."""
+    """`stops` returns the limit in seconds of each service that has less time than its worker.
+
+    `gone` returns the members whose time to finish their requests is over.
+    """
 
     def __init__(
         self,
@@ -38,6 +50,7 @@ class OldWorkers:
         worker: Callable[[], int | None],
         metrics: Metrics,
         clock: Callable[[], float],
+        gone: Callable[[], frozenset[str]] = frozenset,
     ) -> None:
         self.since: Mapping[int, float] = {}
         """When each old worker was first seen as one, by its process id."""
@@ -48,6 +61,9 @@ class OldWorkers:
         """The current worker, once no old one is left beside it."""
         self._metrics = metrics
         self._clock = clock
+        self._gone = gone
+        self._cleared: dict[int, frozenset[str]] = {}
+        """The members whose sessions were closed in each old worker."""
 
     async def run(self) -> None:
         while True:
@@ -67,17 +83,25 @@ class OldWorkers:
         workers = (await self._master.processes()).old_workers
         now, stops = self._clock(), self._stops()
         self.since = {worker.pid: self.since.get(worker.pid, now) for worker in workers}
+        self._cleared = {pid: self._cleared.get(pid, frozenset()) for pid in self.since}
+        gone = self._gone() if workers else frozenset()
         for pid, since in self.since.items():
-            if over := {service for service, stop_s in stops.items() if now >= since + stop_s}:
-                with suppress(ProxyError):  # one that hangs keeps no other from its end
-                    await self._close(pid, over)
+            with suppress(ProxyError):  # one that hangs keeps no other from its end
+                if over := {service for service, stop_s in stops.items() if now >= since + stop_s}:
+                    await self._close_services(pid, over)
+                if not gone <= self._cleared[pid]:
+                    await self._close(pid, lambda session: session.server in gone)
+                self._cleared[pid] = gone
 
-    async def _close(self, pid: int, services: set[str]) -> None:
+    async def _close_services(self, pid: int, services: set[str]) -> None:
         response = await self._master.socket.ask(by_master(SHOW_SERVICES, pid))
-        if not any(figures.sessions for (service, _), figures in figures_in(response) if service in services):
-            return  # the response to the next command may have thousands of sessions of other services
+        # The list of sessions may have thousands of other services.
+        if any(figures.sessions for (service, _), figures in figures_in(response) if service in services):
+            await self._close(pid, lambda session: session.service in services)
+
+    async def _close(self, pid: int, is_over: Callable[[Session], bool]) -> None:
         found = sessions_in(await self._master.socket.ask(by_master(SHOW_SESSIONS, pid)))
-        closed = [session for session in found if session.service in services]
+        closed = list(filter(is_over, found))
         counted: Counter[str] = Counter()
         try:
             for first in range(0, len(closed), MAX_COMMANDS):

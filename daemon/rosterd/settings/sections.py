@@ -404,7 +404,13 @@ class ReloadSettings(Section):
         "`max_checks_per_s`. `reload` reloads HAProxy; `warn` logs a warning, and the next reload applies the text",
     )
     max_old_workers: int = Field(
-        10, ge=1, description="Reloads wait while this many old workers still finish their connections"
+        10, ge=1, description="Maximum number of old workers that still finish their connections; see `on_worker_limit`"
+    )
+    on_worker_limit: Literal["wait", "end_oldest"] = Field(
+        "wait",
+        description="What a reload does at `max_old_workers`: `wait` for an old worker to exit, or `end_oldest` with "
+        "its connections, as the shipped settings do. Below `min_free_memory_ratio`, `end_oldest` waits until 30 s "
+        "after the last reload, and then ends all old workers",
     )
     min_free_memory_ratio: float = Field(
         0.05,

@@ -94,6 +94,9 @@ class Metrics:
             ("service",),
             registry=self.registry,
         )
+        self.reload_postponed = Gauge(
+            "rosterd_reload_postponed", "1 while a reload waits for old workers to exit.", registry=self.registry
+        )
         self._reloads = self._counter("rosterd_reloads", "Reloads of HAProxy.", result=RESULTS)
         self._reasons = self._counter(
             "rosterd_reload_reasons",

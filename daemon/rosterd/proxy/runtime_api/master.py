@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import TypeAlias
 
@@ -227,7 +227,7 @@ _BUSY = "Another reload is still in progress"
 SHOW_SESSIONS = "show sess"
 SHOW_OLD_WORKER = f"show info;{SHOW_SESSIONS}"
 
-_SESSION = re.compile(r"(?m)^(0x[0-9a-f]+): proto=\S+ src=(\S*) fe=\S+ be=(\S+) srv=(\S+) .*? age=(\S*)")
+_SESSION = re.compile(r"(?m)^(0x[0-9a-f]+): proto=\S+ src=(\S*) fe=(\S+) be=(\S+) srv=(\S+) .*? age=(\S*)")
 _CONNECTIONS = re.compile(r"(?m)^CurrConns: (.*)$")
 _NONE = ("<NONE>", "<none>")
 
@@ -244,6 +244,12 @@ class Session:
     service: str
     server: str
     age_s: int
+    frontend: str = field(default="", compare=False)
+
+    @property
+    def connection(self) -> str:
+        """Equal for the streams of one client connection. The hop of a waiting request has a connection of its own."""
+        return self.id if self.frontend.endswith(":wait") or self.client.startswith("unix") else self.client
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,9 +275,9 @@ def connections_in(text: str) -> int:
 def sessions_in(text: str) -> Iterator[Session]:
     """Yield the sessions in a response to `SHOW_SESSIONS`, except those on HAProxy's own sockets."""
     for found in _SESSION.finditer(text):
-        session, client, service, server, age = found.groups()
+        session, client, frontend, service, server, age = found.groups()
         if service not in _NONE:
-            yield Session(session, client, service, "" if server in _NONE else server, _seconds(age))
+            yield Session(session, client, service, "" if server in _NONE else server, _seconds(age), frontend)
 
 
 def _seconds(age: str) -> int:
