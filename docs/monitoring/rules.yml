@@ -39,7 +39,7 @@ groups:
           description: 'The configuration file stays up to date, so that HAProxy can start from it.'
           runbook: docs/troubleshooting.md#haproxy-is-lost
       - alert: RosterdNoServerUp
-        expr: rosterd_servers_up == 0
+        expr: rosterd_servers_up == 0 unless rosterd_service_up == 1
         for: 1m
         labels:
           severity: critical

@@ -143,6 +143,10 @@ tests:
     input_series:
       - series: 'rosterd_servers_up{instance="b1", job="rosterd", service="nodes"}'
         values: '2x5 0x10'
+      - series: 'rosterd_servers_up{instance="b1", job="rosterd", service="blue"}'
+        values: '0x15'
+      - series: 'rosterd_service_up{instance="b1", job="rosterd", service="blue"}'
+        values: '1x15'
     alert_rule_test:
       - eval_time: 5m
         alertname: RosterdNoServerUp

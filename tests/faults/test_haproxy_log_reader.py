@@ -58,7 +58,7 @@ def command_in(file: str, haproxy: HAProxyProcess) -> list[str]:
         command = command.replace(path, f"{haproxy.master_socket},mode,660")
     words = shlex.split(command.replace("%(ENV_NODE_PYTHON)s", sys.executable))
     # The test may run as any user; another test checks the privileges that the file gives HAProxy.
-    if "setpriv" in words[0]:
+    if "/usr/bin/setpriv" in words:
         words = words[words.index("/usr/sbin/haproxy") :]
     return [BINARY if word in ("haproxy", "/usr/sbin/haproxy") else word for word in words]
 

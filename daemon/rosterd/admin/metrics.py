@@ -26,6 +26,7 @@ from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.reconcile.report import Report
+from rosterd.settings.canaries import stand_ins
 from rosterd.telemetry.metrics import Metrics
 
 NO_SERVICE = ""
@@ -73,6 +74,8 @@ class MetricsCollector:
             "state",
         )
         yield _gauge("servers_up", "Servers whose health check passes, as HAProxy sees it.", _up(overview), "service")
+        text = "1 if a server takes the service's requests: its own, its canary's, or a canary's main service's."
+        yield _gauge("service_up", text, _services_up(overview), "service")
         intervals: Values = {
             (each.name,): each.check.interval_s * report.check_interval_factors.get(each.name, 1)
             for each in report.services
@@ -222,6 +225,11 @@ def _up(overview: Overview) -> Values:
     report = overview.report
     services = [*(each.name for each in report.services), *(report.running.backends if report.running else ())]
     return {(service,): len(overview.servers_in(service, PASSING)) for service in services}
+
+
+def _services_up(overview: Overview) -> Values:
+    serving, others = overview.serving, stand_ins(overview.report.services)
+    return {(name,): bool(number or serving.get(others.get(name, ""))) for name, number in serving.items()}
 
 
 def _by_service(report: Report, services: Iterable[str]) -> Values:

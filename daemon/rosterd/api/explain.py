@@ -24,6 +24,7 @@ from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.settings import ServiceSettings, with_assignment
+from rosterd.settings.canaries import stand_ins, with_main_host
 from rosterd.settings.routes import DEFAULT, matching_routes
 from rosterd.settings.schema import effective_check
 from rosterd.settings.values import as_clients_send
@@ -235,7 +236,7 @@ def _check_target(report: Report, name: str, seen: RunningServer) -> str:
     service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
     if service is None or service.check.type == "connect":
         return ""
-    check = effective_check(service, 0.0)
+    check = effective_check(with_main_host(service, report.services), 0.0)
     host = f"Host {check.host}" if check.host else "no Host header"
     return f"the settings send the check to port {check.port or seen.port} with {host} and expect {check.status}; "
 
@@ -352,8 +353,10 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     for canary in (each for each in report.services if each.canary_of == name):
         is_up = bool(serving(report, canary.name))
         share = (canary.canary_percent or 0) if is_up else 0
-        shares = {name: 100 - share, canary.name: share}
         text = f"gets {share:g} % of the requests" if is_up else f"has no healthy server, so {name} gets all requests"
+        if 0 < share < 100 and not serving(report, name):
+            share, text = 100, f"gets all requests, because {name} has no healthy server"
+        shares = {name: 100 - share, canary.name: share}
         yield _passes("canary", text, setting="services.canary_percent", service=canary.name)
     for each in (each for each, share in shares.items() if share):
         if number := len(serving(report, each)):
@@ -370,9 +373,12 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
         for entry in report.table.entries.values()
         if entry.status is not Status.LEFT and isinstance(entry.subject, Member) and matched.matches(entry.subject.tags)
     ]
-    names = _would_serve(report, service) if what_if else serving_in(report, service)
+    servers_of = _would_serve if what_if else serving_in
+    names = servers_of(report, service)
     serving = sum(entry.name in names for entry in entries)
-    is_enough = serving >= max(1, min_serving(matched))
+    canary = None if matched.canary_of else stand_ins(report.services).get(service)
+    beside = len(servers_of(report, canary)) if canary else 0
+    is_enough = serving + beside >= max(1, min_serving(matched))
     shown = sorted(entries, key=lambda entry: (entry.name in names, entry.name))[:MAX_MEMBERS]
     stages = [
         Stage(
@@ -383,6 +389,8 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
         )
         for entry in shown
     ]
+    if canary and beside:
+        stages.append(_passes("canary", f"{beside} serving", setting="services.canary_percent", service=canary))
     return {
         "node": service,
         "what_if": what_if,

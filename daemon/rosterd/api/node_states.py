@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from rosterd.api.wording import canary_of
 from rosterd.model import AdminState, ServerKey
 from rosterd.serf.state_change import NodeResult, NotShown, Shown
 
@@ -45,8 +46,8 @@ def last_servers(status: Mapping[str, Any], members: Mapping[str, Any], names: C
     return [
         f"{service['name']}: no server would be left but {', '.join(sorted(taken))}, so nothing was changed: start "
         "another one, or repeat the command with --force. After a drain, it then serves until another one answers"
-        for service, taken, left in _without(status, _chosen(status, members, names))
-        if not left
+        for service, taken, left, beside in _without(status, _chosen(status, members, names))
+        if not left + beside
     ]
 
 
@@ -59,9 +60,9 @@ def too_few_left(
     """
     chosen, restored = _chosen(status, members, names), _chosen(status, members, rolled)
     return [
-        f"{service['name']}: {len(left)} servers that answer would be left, and it needs {service['min_servers']}"
-        for service, _, left in _without(status, chosen, restored)
-        if len(left) < max(1, service["min_servers"])
+        f"{service['name']}: {left} servers that answer would be left, and it needs {service['min_servers']}"
+        for service, _, left, beside in _without(status, chosen, restored)
+        if left < service["min_servers"] or not left + beside
     ]
 
 
@@ -82,15 +83,22 @@ def _chosen(status: Mapping[str, Any], members: Mapping[str, Any], names: Collec
 
 def _without(
     status: Mapping[str, Any], chosen: Collection[ServerKey], restored: Collection[ServerKey] = ()
-) -> Iterator[tuple[Mapping[str, Any], set[str], set[str]]]:
-    """Yield each service in which `chosen` servers get requests, these servers, and the good ones that are left."""
+) -> Iterator[tuple[Mapping[str, Any], set[str], int, int]]:
+    """Yield each service in which `chosen` servers get requests, these servers, and two numbers of good ones left.
+
+    The first includes those of its canary. The second is, for a canary, that of its main service.
+    """
+    taken, left = dict[str, set[str]](), dict[str, int]()
     for service in status["services"]:
         name, ejected = service["name"], {row["server"] for row in service.get("ejected", ())}
         wanted = [row for row in service["servers"] if row["state"] == "ready" and row["weight"] > 0]
         serving = {row["name"] for row in wanted if row["up"] and not row.get("out_by_agent")}
         good = (serving - ejected) | {row["name"] for row in wanted if (name, row["name"]) in restored}
-        if taken := {server for server in serving if (name, server) in chosen}:
-            yield service, taken, good - taken
+        taken[name] = {server for server in serving if (name, server) in chosen}
+        left[name] = len(good - taken[name])
+    for service in (each for each in status["services"] if taken[each["name"]]):
+        name, canary = service["name"], (service.get("canary") or {}).get("name", "")
+        yield service, taken[name], left[name] + left.get(canary, 0), left.get(canary_of(service), 0)
 
 
 def command_on_node(state: AdminState, tags: Iterable[str]) -> str:

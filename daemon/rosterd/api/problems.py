@@ -15,9 +15,11 @@ from rosterd.api.wording import (
     Mood,
     canary_of,
     counted,
+    has_only_canary_up,
     has_only_static_up,
     has_too_few,
     is_down,
+    is_switched,
     state_of,
     states_in,
     static_servers,
@@ -116,7 +118,11 @@ def _of_services(status: Json) -> Iterator[Trouble]:
         elif canary_of(service) and not states["up"]:
             if states["down"]:
                 yield Trouble(FALLBACK, f"{name}: no server is up; {canary_of(service)} takes its requests", node=name)
-        elif not states["up"] and not service["leaving"]:  # a leaving server may still serve
+        elif has_only_canary_up(service):
+            yield Trouble(
+                FALLBACK, f"{name}: no server is up; {service['canary']['name']} takes its requests", node=name
+            )
+        elif not (states["up"] or service["leaving"] or is_switched(service)):  # a leaving server may still serve
             text = "has no healthy server" if states.total() else "has no servers"
             yield Trouble(NOT_SERVING, f"{name} {text}", urgent=True, node=name)
         for row in service.get("ejected", ()):
@@ -194,6 +200,7 @@ def health_of(status: Json) -> Verdict:
         (has_too_few, "{}: too few servers up", "{} services: too few servers up", Mood.BAD),
         (_is_in_panic, "{}: panic mode", "{} services: panic mode", Mood.WARN),
         (has_only_static_up, "{}: only static servers up", "{} services: only static servers up", Mood.WARN),
+        (has_only_canary_up, "{}: only its canary up", "{} services: only their canaries up", Mood.WARN),
     ):
         if names := [service["name"] for service in services if applies(service)]:
             return Verdict(one.format(names[0]) if len(names) == 1 else many.format(len(names)), mood)

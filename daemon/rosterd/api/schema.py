@@ -349,7 +349,8 @@ class Ready(TypedDict):
     reasons: list[str]
     """Why the balancer is not ready; empty if it is."""
     not_serving: list[str]
-    """Services without a server that serves, whatever service was asked for; empty while HAProxy is unreachable."""
+    """Services without a server that serves, their own or their canary's, whatever service was asked for; empty while
+    HAProxy is unreachable."""
 
 
 class Page(TypedDict):
@@ -630,6 +631,17 @@ class ServerStates(TypedDict):
     """Servers that get no requests and no health checks."""
 
 
+class Canary(TypedDict):
+    """The canary that shares a service's requests, and takes all of them while the service has no server."""
+
+    name: str
+    """Name of the canary's service."""
+    percent: float
+    """Its `services.canary_percent`, above 0."""
+    serving: int
+    """Number of its servers that take new requests."""
+
+
 class Service(Traffic):
     """A service of the settings."""
 
@@ -640,8 +652,11 @@ class Service(Traffic):
     HAProxy has not been proven to run yet."""
     serving: int | None
     """Number of servers that take new requests, static ones included; null while HAProxy is unreachable."""
+    canary: Canary | None
+    """Null without a canary above 0 %, or while HAProxy is unreachable."""
     min_servers: int
-    """Number of servers that should take requests: `services.min_servers`, at least 1 unless it is a canary."""
+    """Number of servers that should take requests, those of `canary` included: `services.min_servers`, at least 1
+    unless it is a canary."""
     check_interval_s: float | None
     """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
     servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""

@@ -196,11 +196,21 @@ def forget(kept: Kept, backends: Sequence[Backend]) -> None:
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:
     """Return each service with an empty list of servers."""
-    serving, known = overview.serving, _Known.of(overview.report)
+    serving, known = overview.serving, _Known.of(overview.report, _canaries(overview))
     return [
         _service(overview.report, reading, each.service, serving.get(each.service), _states(overview, each), known)
         for each in overview.backends
     ]
+
+
+def _canaries(overview: Overview) -> Mapping[str, schema.Canary]:
+    """Return the canaries that take requests, by main service."""
+    serving = overview.serving
+    return {
+        each.canary_of: {"name": each.name, "percent": each.canary_percent, "serving": serving[each.name]}
+        for each in overview.report.services
+        if each.canary_of and each.canary_percent and each.name in serving
+    }
 
 
 def _states(overview: Overview, backend: Backend) -> schema.ServerStates:
@@ -224,9 +234,10 @@ class _Known:
     default: ServiceSettings | None
     leaving: Mapping[str, Sequence[tuple[str, float]]]
     template_servers: Mapping[str, Sequence[str]]
+    canaries: Mapping[str, schema.Canary]
 
     @classmethod
-    def of(cls, report: Report) -> _Known:
+    def of(cls, report: Report, canaries: Mapping[str, schema.Canary]) -> _Known:
         leaving: dict[str, list[tuple[str, float]]] = {}
         for (service, name), since in sorted(report.departed.items()):
             leaving.setdefault(service, []).append((name, since))
@@ -235,7 +246,7 @@ class _Known:
             if name != WAIT_SERVER:
                 own.setdefault(service, []).append(name)
         default = default_service(report.services, report.unrouted)
-        return cls({each.name: each for each in report.services}, default, leaving, own)
+        return cls({each.name: each for each in report.services}, default, leaving, own, canaries)
 
 
 def _service(
@@ -253,6 +264,7 @@ def _service(
         "name": service,
         "routing": _routing(report, settings, is_default=settings is known.default) if settings else None,
         "serving": serving,
+        "canary": known.canaries.get(service),
         "min_servers": min_serving(settings) if settings else 1,
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
@@ -442,7 +454,10 @@ def status_frame(
     """Return the whole response except the server rows."""
     report, serving = overview.report, overview.serving
     decision = report.decided
-    has_enough = all(serving.get(each.name, 0) >= min_serving(each) for each in report.services)
+    added = {main: canary["serving"] for main, canary in _canaries(overview).items()}
+    has_enough = all(
+        serving.get(each.name, 0) + added.get(each.name, 0) >= min_serving(each) for each in report.services
+    )
     return {
         "version": report.version,
         "pid": report.pid,

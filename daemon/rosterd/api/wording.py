@@ -100,9 +100,24 @@ def canary_of(service: Json) -> str:
     return (service.get("routing") or {}).get("canary_of") or ""
 
 
+def canary_serving(service: Json) -> int:
+    """Return the number of the servers of its canary that take requests."""
+    return int((service.get("canary") or {}).get("serving", 0))
+
+
+def is_switched(service: Json) -> bool:
+    """True if its canary takes all requests by the settings, so that the service needs no server."""
+    return canary_serving(service) > 0 and service["canary"]["percent"] == 100
+
+
+def has_only_canary_up(service: Json) -> bool:
+    """True if a canary that should get a part of the requests takes all of them."""
+    return canary_serving(service) > 0 and service["serving"] == 0 and not is_switched(service)
+
+
 def is_down(service: Json) -> bool:
     """True if the service's requests fail because no server takes them."""
-    if canary_of(service):
+    if canary_of(service) or canary_serving(service):
         return False
     if service.get("serving") is not None:
         return bool(service["serving"] == 0)
@@ -111,13 +126,16 @@ def is_down(service: Json) -> bool:
 
 
 def has_too_few(service: Json) -> bool:
-    return service.get("serving") is not None and service["serving"] < service["min_servers"] and not canary_of(service)
+    if service.get("serving") is None or canary_of(service):
+        return False
+    return bool(service["serving"] + canary_serving(service) < service["min_servers"])
 
 
 def has_only_static_up(service: Json) -> bool:
     """True if static servers, such as a maintenance page, serve in place of the members that the service matches."""
     up = sum(state_of(row)[1] is Mood.GOOD for row in static_servers(service))
-    return 0 < up == states_in(service)["up"] and (service.get("routing") or {}).get("match") != {}
+    has_match = (service.get("routing") or {}).get("match") != {}
+    return 0 < up == states_in(service)["up"] and has_match and not is_switched(service)
 
 
 def service_state(service: Json) -> tuple[str, Mood]:
@@ -125,7 +143,7 @@ def service_state(service: Json) -> tuple[str, Mood]:
     if is_down(service):
         return "down", Mood.BAD
     limited = service.get("ejected") or service.get("checks_ignored") or has_too_few(service)
-    if states["down"] or limited or has_only_static_up(service):
+    if states["down"] or limited or has_only_static_up(service) or has_only_canary_up(service):
         return "degraded", Mood.WARN
     if states["up"]:
         return "healthy", Mood.GOOD
@@ -256,6 +274,8 @@ def _setup(routing: Json) -> str:
 def _service_notes(service: Json) -> Iterator[str]:
     if has_too_few(service) and not is_down(service):
         yield f"below min_servers = {service['min_servers']}"
+    if is_switched(service) or has_only_canary_up(service):
+        yield f"{service['canary']['name']} takes all requests"
     if service.get("waiting"):
         yield f"{counted(service['waiting'], 'request')} waiting for a server"
     if service.get("check_interval_factor", 1) > 1:

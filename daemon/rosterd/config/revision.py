@@ -91,7 +91,7 @@ class ConfigRevision:
             binds=frozenset(settings.binds()),
             template_servers=_template_servers(settings, empty, sampled),
             tracked_services=_tracked_services(settings, sampled),
-            services=tuple(effective_service(each, settings.proxy) for each in services),
+            services=tuple(effective_service(each, settings.proxy, services) for each in services),
             check_requests=_check_requests(services, sampled),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
             without_servers=replace(without_servers, dns_servers=_dns_servers(services)),

@@ -133,7 +133,7 @@ def variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
         tls=_tls_view(tls, proxy) if tls.is_on else None,
-        services=tuple(_view(effective_service(service, proxy)) for service in services),
+        services=tuple(_view(effective_service(service, proxy, services)) for service in services),
         default_service=default.name if default else None,
         routes=routes(services),
         wildcard_labels=wildcard_labels(services),

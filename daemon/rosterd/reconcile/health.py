@@ -5,7 +5,8 @@ HAProxy's checks decide what is up. An outage needs events of its own, since no 
 - A server counts if it should get traffic: it is desired, has a weight, and is neither drained nor in maintenance.
 - A server without a check result keeps its last health, as all do after a reload. So does one in a panic mode trial.
 - A server that returns from maintenance as down has no health until its checks have brought it up, or one has failed.
-- A service is up if any server of its backend takes new requests, static servers included.
+- A service is up if any server of its backend takes new requests, static servers included, or any of the service
+  that stands in for it: its canary, or a canary's main service.
 - A service that was never up is down once no first check is pending and no healthy server waits for its weight.
 """
 
@@ -173,6 +174,9 @@ class HealthHistory:
     def __init__(self) -> None:
         self.servers: Mapping[ServerKey, Health] = {}
         self.services: Mapping[str, Health] = {}
+        self.stand_ins: Mapping[str, str] = {}
+        """The service that takes the requests of another one without a server; the owner keeps it current."""
+        self._seen_stand_ins: Mapping[str, str] = {}
         self._seen: Mapping[str, Mapping[str, RunningServer]] = {}
         self._wanted: Mapping[str, Backend] = {}
         self._open: dict[str, frozenset[str]] = {}
@@ -188,18 +192,22 @@ class HealthHistory:
     ) -> tuple[ServiceHealthChange, ...]:
         """Return what has changed since the last call; `tried` are the servers in a panic mode trial."""
         seen = running.backends
-        if not self._open and seen is self._seen and all(self._is_known(backend) for backend in backends):
+        paired = {*self.stand_ins, *self._seen_stand_ins}
+        is_same = not self._open and seen is self._seen and self.stand_ins == self._seen_stand_ins
+        self._seen_stand_ins = self.stand_ins
+        if is_same and all(self._is_known(backend) for backend in backends):
             return ()
         services, wanted = dict[str, Health](), {backend.service: backend for backend in backends}
         changes = list[ServiceHealthChange]()
         for name, backend in wanted.items():
             here, was = seen.get(name, NOTHING), self.services.get(name)
-            if name not in self._open and self._is_known(backend) and self._seen.get(name, NOTHING) is here:
+            is_same = name not in self._open and self._is_known(backend) and self._seen.get(name, NOTHING) is here
+            if is_same and name not in paired:
                 is_now = was
             else:
                 names = self._changed_in(backend, here, tried.get(name, frozenset()))
                 went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
-                is_now = _of_service(backend, here, was, now)
+                is_now = _of_service(backend, here, seen.get(self.stand_ins.get(name, ""), NOTHING), was, now)
                 changes += self._reported(backend, went, was, is_now, now)
             if is_now is not None:
                 services[name] = is_now
@@ -294,9 +302,13 @@ def _health(wanted: Server | None, running: RunningServer | None, last: Health |
 
 
 def _of_service(
-    backend: Backend, seen: Mapping[str, RunningServer], before: Health | None, now: float
+    backend: Backend,
+    seen: Mapping[str, RunningServer],
+    beside: Mapping[str, RunningServer],
+    before: Health | None,
+    now: float,
 ) -> Health | None:
-    is_up = any(server.serves for server in seen.values())
+    is_up = any(server.serves for servers in (seen, beside) for server in servers.values())
     if before is not None:
         return before if before.is_up is is_up else Health(is_up, now)
     is_open = not backend.servers or any(_may_still_serve(wanted, seen.get(wanted.name)) for wanted in backend.servers)

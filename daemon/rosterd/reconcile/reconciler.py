@@ -47,6 +47,7 @@ from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.reconcile.weighting import OwnCheck, RoundTrips, Weighting
+from rosterd.settings.canaries import stand_ins
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.trace import Word
@@ -235,6 +236,7 @@ class Reconciler:
         if running is None or decision is None:
             return
         tried = {service: each.panic_mode.tried for service, each in self.weighting.weights.items()}
+        self.health.stand_ins = stand_ins(self.rollout.last_good_or_candidate.services)
         see = partial(self.health.see, running, decision.backends, now, tried, self._check_details)
         changes = await self._steps.run(see)
         if changes and newest is not None:

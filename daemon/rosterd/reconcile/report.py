@@ -14,6 +14,7 @@ from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.settings.canaries import stand_ins
 from rosterd.settings.sections import Unrouted
 from rosterd.weights.effective import Weights
 
@@ -145,12 +146,16 @@ class Report:
 
     @property
     def not_serving(self) -> tuple[str, ...]:
-        """Services of which no server takes new requests; empty while HAProxy does not answer."""
+        """Services whose requests no server takes; empty while HAProxy does not answer.
+
+        A canary's servers count for its main service. A canary is judged alone: that is how to wait for it.
+        """
         if self.running is None:
             return ()
-        backends = self.running.backends
+        backends, others = self.running.backends, stand_ins(self.services)
+        up = {each.name for each in self.services if any(one.serves for one in backends.get(each.name, {}).values())}
         return tuple(
-            service.name
-            for service in self.services
-            if not any(server.serves for server in backends.get(service.name, {}).values())
+            each.name
+            for each in self.services
+            if each.name not in up and (each.canary_of or others.get(each.name) not in up)
         )

@@ -9,6 +9,7 @@ from typing import Annotated, Final, Self
 from pydantic import BaseModel, model_validator
 
 from rosterd.model import Endpoint
+from rosterd.settings.canaries import InheritsTlsNames, with_main_host
 from rosterd.settings.routes import route_problems
 from rosterd.settings.sections import (
     AdminSettings,
@@ -41,7 +42,7 @@ class Settings(Section):
     policy: PolicySettings = PolicySettings()
     admin: AdminSettings = AdminSettings()
     log: LogSettings = LogSettings()
-    services: Annotated[tuple[ServiceSettings, ...], FewServices] = (ServiceSettings(name="nodes"),)
+    services: Annotated[tuple[ServiceSettings, ...], InheritsTlsNames, FewServices] = (ServiceSettings(name="nodes"),)
 
     @property
     def client_binds(self) -> str:
@@ -109,12 +110,14 @@ TCP_TIMEOUT_S: Final = 1.0
 """A wrong response to a TCP check fails only by the timeout: HAProxy waits for more."""
 
 
-def effective_service(service: ServiceSettings, proxy: ProxySettings) -> ServiceSettings:
-    """Return the service with a value for each key that it inherits or derives."""
+def effective_service(
+    service: ServiceSettings, proxy: ProxySettings, services: Iterable[ServiceSettings] = ()
+) -> ServiceSettings:
+    """Return the service with a value for each key that it inherits or derives, a canary from one of `services`."""
     retry_on = "none" if service.mode == "tcp" else service.retry_on or proxy.retry_on
     inherited = effective_retries(proxy, retry_on, RETRIES_BEFORE_WAIT if service.wait_for_server_s else REPLAYS)
     retries = inherited if service.retries is None else service.retries
-    check = effective_check(service, proxy.server_timeout_s)
+    check = effective_check(with_main_host(service, services), proxy.server_timeout_s)
     return service.model_copy(update={"retry_on": retry_on, "retries": retries, "check": check})
 
 

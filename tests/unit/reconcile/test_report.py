@@ -97,6 +97,7 @@ class TestStatus:
                         "balance": "roundrobin",
                     },
                     "serving": 0,
+                    "canary": None,
                     "min_servers": 1,
                     "check_interval_s": 2.0,
                     "check_interval_factor": 1,
