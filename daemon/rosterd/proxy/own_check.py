@@ -68,6 +68,8 @@ async def _answers(service: ServiceSettings, reader: asyncio.StreamReader, write
     check = service.check
     if service.mode == "tcp":
         return await _answers_tcp(check, reader, writer)
+    if check.type == "connect":
+        return True
     tls = writer.get_extra_info("ssl_object")
     is_h2 = tls.selected_alpn_protocol() == "h2" if tls else service.protocol == "h2"
     status = await (_status_by_h2 if is_h2 else _status_by_h1)(check, reader, writer)

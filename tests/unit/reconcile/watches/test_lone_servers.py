@@ -71,6 +71,8 @@ async def check(
         (b"200 220\r\n", {}, False),
         (b"", {}, False),
         (None, {}, False),
+        (b"HTTP/1.1 503 Maintenance\r\n\r\n", {"check": {"type": "connect"}}, True),
+        (None, {"check": {"type": "connect"}}, False),
         (b"", TCP, True),
         (None, TCP, False),
         (b"+PONG\r\n", PING, True),
