@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from rosterd.errors import (
@@ -438,6 +439,13 @@ async def test_check_returns_the_warnings_of_an_accepted_text(tmp_path: Path) ->
     assert warning.startswith("missing timeouts for frontend 'f'.\n")
 
 
+def has_ended(pid_file: Path) -> bool:
+    try:
+        return psutil.Process(int(pid_file.read_text(encoding="utf-8"))).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:  # also if it ends while it is read
+        return True
+
+
 async def test_check_that_hangs_is_killed_with_its_children(tmp_path: Path) -> None:
     """The deadline holds although a child of the program keeps its output open."""
     hanging = script(tmp_path / "hanging", f"sleep 600 & echo $! > {tmp_path}/child; wait")
@@ -445,8 +453,7 @@ async def test_check_that_hangs_is_killed_with_its_children(tmp_path: Path) -> N
     with pytest.raises(ProxyBinaryError, match=r"did not end within 0\.5 s and was killed"):
         await check(hanging, tmp_path / "haproxy.cfg", deadline_s=0.5)
     assert time.monotonic() - started < WITHIN_S
-    child = Path("/proc") / (tmp_path / "child").read_text(encoding="utf-8").strip() / "stat"
-    await until(lambda: not child.exists() or ") Z " in child.read_text(encoding="utf-8"))
+    await until(lambda: has_ended(tmp_path / "child"))
 
 
 @pytest.mark.parametrize("turns", range(8))
@@ -463,8 +470,7 @@ async def test_check_that_is_cancelled_while_it_starts_leaves_no_process(turns: 
     with pytest.raises(asyncio.CancelledError):
         await task
     if (tmp_path / "child").exists():
-        child = Path("/proc") / (tmp_path / "child").read_text(encoding="utf-8").strip() / "stat"
-        await until(lambda: not child.exists() or ") Z " in child.read_text(encoding="utf-8"))
+        await until(lambda: has_ended(tmp_path / "child"))
 
 
 async def test_error_names_a_program_that_cannot_be_run(tmp_path: Path) -> None:
