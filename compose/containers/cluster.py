@@ -1,7 +1,7 @@
 """Runs a cluster in containers: compose.yaml with ports, names and editable files of its own.
 
     cluster = ContainerCluster.create(Path(".run/containers"), "rosterd-demo")
-    await cluster.up("ha", "logs", webapps=2)
+    await cluster.up("ha", "logs", "webapp", webapps=2)
     ...
     await cluster.down()
 
@@ -100,9 +100,11 @@ class ContainerCluster:
 
     # --- start and stop -----------------------------------------------------------------------------------------
 
-    async def up(self, *services: str, webapps: int) -> None:
-        """Start these services with one container each, and `webapp` with the given number."""
-        await self._compose("up", "-d", "--no-build", "--scale", f"webapp={webapps}", *services)
+    async def up(self, *services: str, webapps: int = 1) -> None:
+        """Start these services with one container each; `webapp`, if it is among them, with the given number."""
+        # Compose 5 refuses to scale a service that the command does not name.
+        scale = ("--scale", f"webapp={webapps}") if "webapp" in services else ()
+        await self._compose("up", "-d", "--no-build", *scale, *services)
 
     async def scale(self, webapps: int) -> None:
         """Change the number of web nodes: start new ones, or stop the newest ones.

@@ -74,7 +74,7 @@ class ContainerStage:
     async def start(self) -> Sequence[Spot]:
         """Start two web nodes, the collector and then the balancer; return the web nodes."""
         await self.cluster.up("webapp", "logs", webapps=2)
-        await self.cluster.up("ha", webapps=2)
+        await self.cluster.up("ha")
         return await self.cluster.running("webapp")
 
     def require_own(self) -> None:
@@ -244,7 +244,7 @@ async def second_balancer(context: Context) -> float:
     """Start a second balancer, and wait until the digests in their status show that both serve the same."""
     cluster = _stage(context).cluster
     begin = context.now()
-    await cluster.up("ha2", webapps=len(await cluster.containers("webapp")))
+    await cluster.up("ha2")
 
     async def agree() -> bool:
         one = await context.status()

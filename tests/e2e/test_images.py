@@ -1,4 +1,4 @@
-"""The images without the demo: another web app on the node image, and Docker Compose v2."""
+"""The images without the demo: another web app on the node image, and other versions of Docker Compose."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster
     (context / "Dockerfile").write_text(documented("FROM rosterd/node"), encoding="utf-8")
     (context / "index.html").write_text("my shop", encoding="utf-8")
     build, run = documented("docker build -t my-shop").splitlines()
-    await cluster.up("ha", webapps=0)
+    await cluster.up("ha")
     await cluster.engine.run([*shlex.split(build)[:-1], str(context)])
     command = run.replace(f"{DOCUMENTED_PROJECT}_", f"{cluster.engine.project}_")
     container = (await cluster.engine.run(shlex.split(command))).strip()
@@ -56,10 +56,11 @@ async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster
         await cluster.engine.run(cluster.engine.docker("rm", "--force", "--volumes", container))
 
 
-async def test_compose_v2_runs_the_same_file(cluster: ContainerCluster, compose_v2: tuple[str, ...]) -> None:
-    """The other tests use the version of this machine."""
-    cluster.engine = replace(cluster.engine, compose_command=compose_v2)
-    await cluster.up("ha", "logs", "webapp", webapps=2)
+async def test_other_compose_runs_the_same_file(cluster: ContainerCluster, other_compose: tuple[str, ...]) -> None:
+    """The demo's commands. The other tests use `docker compose` where it is installed."""
+    cluster.engine = replace(cluster.engine, compose_command=other_compose)
+    await cluster.up("logs", "webapp", webapps=2)
+    await cluster.up("ha")
     await until_served(cluster, 2)
     await cluster.scale(3)
     await until_served(cluster, 3)

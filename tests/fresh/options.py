@@ -41,7 +41,7 @@ class Command(Enum):
     @property
     def line(self) -> str:
         """The command line."""
-        return {Command.DEMO: "make demo DEMO=local", Command.TEST: "make test", Command.UNIT: "make unit"}[self]
+        return {Command.DEMO: "make demo", Command.TEST: "make test", Command.UNIT: "make unit"}[self]
 
     @property
     def deadline_s(self) -> float:

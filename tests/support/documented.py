@@ -59,6 +59,7 @@ FLOWS: Final[Mapping[str, Flow]] = {
 
 NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     "takes minutes, and is a test of its own: CI runs it, or tests/examples/test_demo.py a part of it": (
+        "make demo",
         "make demo DEMO=local",
         "make test",
     ),
