@@ -6,6 +6,7 @@ mean that all tests ran. A test that is expected to fail (`xfail`) is not a skip
 
 import gc
 import os
+import signal
 from collections.abc import Generator
 from pathlib import Path
 from typing import TypeVar
@@ -21,6 +22,9 @@ pytest.register_assert_rewrite(*(f"tests.{file.parent.name}" for file in Path(__
 
 # A plugin of hypothesis would load trio in each worker, which no test uses.
 os.environ["HYPOTHESIS_NO_PLUGINS"] = "1"
+
+# A shell's background job ignores SIGINT, and so would the programs that tests interrupt.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 IN_CI = os.environ.get("CI") == "true"
 
