@@ -59,12 +59,11 @@ def images(engine: None) -> None:  # noqa: ARG001  images are made on an engine
     make_images(Engine.find("rosterd-images"), print)
 
 
-@pytest.fixture(scope="session")
-def compose_v2(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
-    """The command of Docker Compose v2: this machine's own, or that of Debian 13, which runs on older releases too."""
-    engine = Engine.find("rosterd")
-    if engine.compose_command == ("docker", "compose"):
-        return engine.compose_command
+@pytest.fixture(scope="session", params=["standalone", "debian-13"])
+def other_compose(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """Compose commands besides `docker compose`: `docker-compose`, which is 1.29 on Debian 12, and Debian 13's."""
+    if request.param == "standalone":
+        return (shutil.which("docker-compose") or pytest.skip("needs the program docker-compose"),)
     folder = tmp_path_factory.mktemp("compose")
     debs = download(
         "docker-compose", DebianSuite("trixie"), Archive.choose(os.environ, read_sources(), KEYRINGS), folder
