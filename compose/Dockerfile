@@ -116,6 +116,7 @@ ENV NODE_PYTHON=/opt/venv/bin/python \
     SERF_ROLE=balancer \
     ROSTERD_SETTINGS=/etc/rosterd/rosterd.toml \
     ROSTERD_LOG__FORMAT=json \
+    ROSTERD_POLICY__STABLE_ADDRESSES=false \
     ROSTERD_SERF__AUTH_KEY_FILE=/run/node/rpc_auth \
     ROSTERD_SERF__SEEDS="[\"cluster\"]" \
     ROSTERD_PROXY__MASTER_SOCKET=/run/node/master.sock \

@@ -16,6 +16,7 @@ Places and keys are named by the environment, as compose/Dockerfile sets it. Rul
   beginning until supervisord sets its own, which it does in the same process: a program that is executed has none.
 - NODE, the name that people know the node by, is the container's host name unless it is given.
 - A container on several networks says by NODE_HOST, its name on one of them, at which address its agent is a member.
+- The engine hands out addresses anew, so a balancer's stored servers are disabled before HAProxy reads them.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ import contextlib
 import errno
 import json
 import os
+import re
 import runpy
 import secrets
 import shlex
@@ -52,6 +54,18 @@ SUPERVISORD = "/usr/bin/supervisord"
 
 COLLECTOR = "logs"
 
+STABLE_ADDRESSES = "ROSTERD_POLICY__STABLE_ADDRESSES"
+FALSE = ("false", "f", "no", "n", "off", "0")
+STORED_CONFIGS = ("haproxy.cfg", "haproxy.cfg.good", ".haproxy.cfg.pending")
+"""The file that HAProxy starts from, and the copies that rosterd may put in its place."""
+
+_SECTIONS = ("backend", "listen", "peers", "ring")
+"""The sections that can have `server` lines."""
+_CONFIG_HASH = re.compile(r"""^(\s*description\s+["']?rosterd:)[^\s"']+""", re.MULTILINE)
+_COMMENT = re.compile(r"""(\\.|"(?:\\.|[^"\\])*"|'[^']*')|#.*""")
+"""Its group has the escaped and quoted texts, in which `#` begins no comment."""
+_IP_ADDRESS = re.compile(r"(?:ipv[46]@)?(?:[0-9.]+(?::\d+)?|\[?[0-9a-f]*:[0-9a-f]*:[]0-9a-f:.]*)$", re.IGNORECASE)
+
 EXIT_CANNOT = 2
 KEY_WITHIN_S = 60.0
 POLL_S = 0.1
@@ -68,6 +82,8 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     for place in (Path(environ["NODE_LOGS"]), spool):
         place.mkdir(parents=True, exist_ok=True)
     forget_gone(spool)
+    if environ.get(STABLE_ADDRESSES, "true").lower() in FALSE:
+        disable_stored_servers(Path(environ["NODE_STATE"]))
     for variable in (*SHARED_KEYS, *OWN_KEYS):
         if environ.get(variable):
             make_or_await_key(Path(environ[variable]), KEY_WITHIN_S)
@@ -115,6 +131,43 @@ def forget_gone(spool: Path) -> None:
                 shutil.rmtree(place)
 
 
+def disable_stored_servers(state: Path) -> None:
+    """Rewrite the stored configurations, so that HAProxy listens at once and sends nothing to a stored address."""
+    for path in (state / name for name in STORED_CONFIGS):
+        if not path.is_file():
+            continue
+        stored = path.read_text(encoding="utf-8", errors="surrogateescape")
+        if (text := with_servers_disabled(stored)) == stored:
+            continue
+        with _candidate(path, text) as candidate:
+            shutil.copymode(path, candidate)
+            try:
+                candidate.replace(path)
+            except OSError as error:
+                if error.errno != errno.EBUSY:  # the file is a mount of its own
+                    raise
+                shutil.copyfile(candidate, path)
+
+
+def with_servers_disabled(config: str) -> str:
+    """Return a configuration in which each server at an IP address is out until rosterd puts it back.
+
+    Weight 0 tells rosterd that this is no manual override; a line that is disabled already may be one, and stays. A
+    static server looks like a member's, and returns only by a reload, which the changed config hash causes.
+    """
+    lines, section = config.split("\n"), ""
+    for number, line in enumerate(lines):
+        content = _COMMENT.sub(r"\1", line).rstrip()
+        match content.split():
+            case ["server", _, address, *options] if section in ("backend", "listen"):
+                if _IP_ADDRESS.match(address) and "disabled" not in options:
+                    lines[number] = f"{content} weight 0 disabled"
+            case [keyword, *_] if keyword in _SECTIONS:
+                section = keyword
+    disabled = "\n".join(lines)
+    return config if disabled == config else _CONFIG_HASH.sub(r"\1unconfirmed", disabled)
+
+
 def make_or_await_key(path: Path, within_s: float) -> None:
     """Create the key, or wait for it if this container can only read.
 
@@ -156,13 +209,13 @@ def replace_key(path: Path, key: str) -> None:
 
 
 @contextlib.contextmanager
-def _candidate(path: Path, key: str) -> Iterator[Path]:
-    """Write a key to a temporary file beside its path, and remove that file afterwards."""
+def _candidate(path: Path, text: str) -> Iterator[Path]:
+    """Write a text to a temporary file beside its path, and remove that file afterwards."""
     descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
     candidate = Path(name)
     try:
-        with os.fdopen(descriptor, "w", encoding="ascii") as file:
-            file.write(key)
+        with os.fdopen(descriptor, "w", encoding="utf-8", errors="surrogateescape") as file:
+            file.write(text)
             file.flush()
             os.fsync(file.fileno())
         candidate.chmod(0o400)

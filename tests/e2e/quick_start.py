@@ -133,6 +133,11 @@ class QuickStart:
         filters = [f"--filter=label=com.docker.compose.{label}" for label in labels]
         return sorted((await self.run("docker", "ps", "--format={{.Names}}", *filters)).split())
 
+    async def address_of(self, container: str) -> str:
+        """Return the address of a running container."""
+        field = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+        return (await self.run("docker", "inspect", field, container)).strip()
+
     def agents(self) -> list[str]:
         """Return the names of all containers that the registrar has created."""
         filters = ("--filter=label=rosterd-agent", f"--filter=name={self.project}")
@@ -152,14 +157,14 @@ class QuickStart:
         await ask_until(is_served, WITHIN_S, f"{replicas} containers of version {version} to answer")
 
     @asynccontextmanager
-    async def traffic(self) -> AsyncIterator[list[Response]]:
-        """Send RATE requests a second meanwhile, a quarter of them POST. The list is filled at the end."""
+    async def traffic(self, rate: int = RATE) -> AsyncIterator[list[Response]]:
+        """Send `rate` requests a second meanwhile, a quarter of them POST. The list is filled at the end."""
         tasks, responses = [], []
 
         async def send() -> None:
             began_at = time.monotonic()
-            for number in range(RATE * MAX_TRAFFIC_S):
-                await asyncio.sleep(began_at + number / RATE - time.monotonic())
+            for number in range(rate * MAX_TRAFFIC_S):
+                await asyncio.sleep(began_at + number / rate - time.monotonic())
                 tasks.append(asyncio.create_task(request(self.ports.http, "GET" if number % 4 else "POST")))
 
         sender = asyncio.create_task(send())

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import time
 from collections.abc import Iterator
+from itertools import dropwhile
 from pathlib import Path
 
 import pytest
 
-from compose.containers.engine import Engine, owned_by
+from compose.containers.engine import PROJECT_LABEL, Engine, owned_by
 from compose.waiting import ask_until
-from tests.e2e.quick_start import COMPOSE_FILE, WITHIN_S, QuickStart, build_app, failed
+from tests.e2e.quick_start import COMPOSE_FILE, WITHIN_S, QuickStart, build_app, failed, request
 
 
 @pytest.fixture(scope="module")
@@ -124,11 +126,64 @@ async def test_registrar_serves_only_valid_labels_on_its_own_network(shop: Quick
     await shop.until_served(1, "1")
 
 
-@pytest.mark.parametrize("is_v2", [False, True], ids=["installed", "v2"])
-async def test_rolling_deploy(shop: QuickStart, image: str, compose_v2: tuple[str, ...], *, is_v2: bool) -> None:
+async def give_away(shop: QuickStart, address: str, image: str) -> None:
+    """Start containers without labels of rosterd until one of them has this free address."""
+    run = ("docker", "run", "--detach", f"--label={PROJECT_LABEL}={shop.project}", f"--network={shop.project}_default")
+    for _ in range(4):
+        if await shop.address_of((await shop.run(*run, image)).strip()) == address:
+            return
+    pytest.fail(f"the engine gave {address} to no new container")
+
+
+async def test_container_that_gets_the_address_of_the_app_gets_no_request(shop: QuickStart, image: str) -> None:
+    """First all containers end at once, as with their engine. Then the app crashes while no registrar reports it."""
+    await shop.up(1)
+    await shop.until_served(1, "1")
+    (app,), (balancer,), (registrar,) = [await shop.containers(name) for name in ("app", "balancer", "registrar")]
+    address = await shop.address_of(app)
+
+    async def is_stored() -> bool:
+        return f" {address}:8000 " in await shop.run("docker", "exec", balancer, "cat", "/var/lib/rosterd/haproxy.cfg")
+
+    async def is_forgotten() -> bool:
+        return not await is_stored()
+
+    async def is_ready() -> bool:
+        return "daemon.ready" in await shop.run("docker", "logs", f"--since={restarted_at}", balancer)
+
+    await until(is_stored, "the app's address to be stored")
+    await shop.run("docker", "kill", balancer, registrar, app)
+    await give_away(shop, address, f"{image}:2")
+    restarted_at = time.time()
+    async with shop.traffic(rate=10) as responses:
+        await shop.run("docker", "start", balancer, registrar)
+        await until(is_ready, "the balancer to be ready")
+        await shop.run("docker", "start", app)
+        await shop.until_served(1, "1")
+    accepted = list(dropwhile(lambda response: response.status == 0, responses))
+    assert {(response.status, response.body.split()[0]) for response in accepted} == {(200, "1")}
+    assert accepted[0].took_s > 1
+
+    address = await shop.address_of(app)
+    await until(is_stored, "the app's new address to be stored")
+    await shop.run("docker", "kill", registrar, app)
+    await give_away(shop, address, f"{image}:2")
+    await until(is_forgotten, "the failed member's server to be removed")
+    assert (await request(shop.ports.http, timeout_s=2)).status == 0
+    assert (await shop.attempt("docker", "exec", balancer, "rosterd", "status", "--check")).returncode == 2
+
+
+async def test_rolling_deploy(shop: QuickStart, image: str) -> None:
+    await deploy_broken_and_good(shop, image)
+
+
+async def test_rolling_deploy_with_other_compose(shop: QuickStart, image: str, other_compose: tuple[str, ...]) -> None:
+    shop.command, shop.environ["COMPOSE"] = other_compose, " ".join(other_compose)
+    await deploy_broken_and_good(shop, image)
+
+
+async def deploy_broken_and_good(shop: QuickStart, image: str) -> None:
     """A broken version gets no request and is removed; a good one replaces the old containers."""
-    if is_v2:
-        shop.command, shop.environ["COMPOSE"] = compose_v2, " ".join(compose_v2)
     await shop.up(2)
     await shop.until_served(2, "1")
     old = await shop.containers("app")

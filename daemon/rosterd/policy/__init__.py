@@ -11,6 +11,8 @@ healthy server at once. By the member's status:
                     `max_hold_s`. The hold ends when an alive member claims its address and port. A server that never
                     passed its check is not held.
 
+Where addresses are reused, as among containers, `stable_addresses` is false: see `hold`.
+
 A state that an operator sets on HAProxy (drain, maintenance) stays until the operator clears it there, or the member
 leaves.
 

@@ -152,6 +152,8 @@ def _candidate(
             return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
         case _ if line is None or holding.has_never_passed(entry):
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
+        case _ if holding.may_be_reused(entry):
+            return None
         case Status.ALIVE, Quarantined():
             hold = holding.of_quarantined(entry)
         case ((Status.FAILED | Status.UNSEEN), _):

@@ -6,6 +6,9 @@ The isolation guard: this balancer is probably cut off while the local agent rep
 respond, or while more than `guard_failed_ratio` of a service's servers (at least two) are failed or unseen. Holds of
 such servers do not expire meanwhile, unless an operator overrides the guard. Only servers that once passed a health
 check count.
+
+Without `stable_addresses` a passing check proves nothing, since another program may have got the address. Only a member
+that the agent has not listed yet is held then, for `hold_s`, and there is no guard.
 """
 
 from __future__ import annotations
@@ -68,6 +71,14 @@ class HoldRules:
         """Return whether the server's check fails and never passed: then a hold has no traffic to keep."""
         return self.view.has_never_passed(self.service, entry.name)
 
+    def may_be_reused(self, entry: Entry) -> bool:
+        """Return whether the member's address may lead to another program by now."""
+        if self.limits.stable_addresses or entry.status is Status.ALIVE:
+            return False
+        if entry.status is Status.UNSEEN:  # the local agent has restarted, which says nothing about the member
+            return self.view.agent_answers and self.now >= entry.since + self.limits.hold_s
+        return True
+
     def of_quarantined(self, entry: Entry) -> Held:
         """The hold does not expire while the agent is unreachable: the tags may have been corrected meanwhile."""
         since = entry.since if entry.unfit_since is None else entry.unfit_since
@@ -86,6 +97,8 @@ class HoldRules:
         return Held(self.service, entry.name, entry.since, DRAINED)
 
     def _keeps(self, entry: Entry) -> bool:
+        if not self.limits.stable_addresses:
+            return not self.may_be_reused(entry)
         if self.guarded or self.now < entry.since + self.limits.hold_s:
             return True
         # Unknown health counts as answering: a HAProxy that is down or hangs proves nothing about its servers.
@@ -102,7 +115,7 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None
         return hold.since + limits.quarantine_hold_s
     if hold.is_spare or hold.why == DRAINED:
         return None
-    return hold.since + (limits.max_hold_s if answers else limits.hold_s)
+    return hold.since + (limits.max_hold_s if answers and limits.stable_addresses else limits.hold_s)
 
 
 def next_end(held: Iterable[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
@@ -124,6 +137,8 @@ def isolation(
 
     `suspects` are the servers that may be failed or unseen, by service; None means all of them.
     """
+    if not limits.stable_addresses:
+        return ""
     if view.health_score >= limits.guard_health_score:
         return f"the local agent's health score is {view.health_score}"
     away = _away(table, view, view.served if suspects is None else suspects)

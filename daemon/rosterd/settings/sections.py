@@ -143,6 +143,12 @@ class PolicySettings(Section):
         "a web server that runs there. Its other ports are barred, and so are those on which the balancer itself "
         "listens, even if listed here. For loopback addresses, networks decides",
     )
+    stable_addresses: bool = Field(
+        True,
+        description="Whether a node's address stays its own when the node is gone. If false, as in the balancer image, "
+        "the server of a member that has failed or left is removed at once, and that of an unseen member after hold_s, "
+        "whatever its health check and min_servers say; the isolation guard is off",
+    )
     hold_s: Seconds = Field(
         60.0,
         description="Time that the server of a failed member is kept, even if its health check fails. A server whose "

@@ -20,6 +20,21 @@ from haproxy.node.container import await_key, log_collector, make_key, prepare, 
 from haproxy.node.fatal import listen
 from haproxy.node.healthy import problem_with
 
+STORED = """\
+global
+    description rosterd:HASH
+peers balancers
+    server lb1 10.0.0.9:10000
+backend app
+    server rosterd:wait abns@wait-app backup
+    server named db.example:80
+    server by-hand 10.0.0.1:80 weight 100 disabled
+    server member 10.0.0.2:80 id 7 weight 100<OUT>
+listen db
+    server v6 [fd00::3]:80 agent-send "#"<OUT>
+    server bare fd00::4:80<OUT>
+"""
+
 
 class TestPrepare:
     """Directories and keys."""
@@ -60,6 +75,19 @@ class TestPrepare:
             os.utime(tmp_path / "spool" / node, (long_ago, long_ago))
         assert prepare(environ)["NODE_SPOOL"] == str(tmp_path / "spool" / "web")
         assert {path.name for path in (tmp_path / "spool").iterdir()} == {"web", "old-but-busy"}
+
+    @pytest.mark.parametrize("name", ["haproxy.cfg", "haproxy.cfg.good"])
+    def test_stored_servers_are_disabled_unless_addresses_are_stable(self, tmp_path: Path, name: str) -> None:
+        """A second start changes nothing more."""
+        file, stored = tmp_path / name, STORED.replace("<OUT>", " # not disabled")
+        file.write_text(stored)
+        file.chmod(0o640)
+        prepare(self.environ(tmp_path, NODE_STATE=str(tmp_path), ROSTERD_POLICY__STABLE_ADDRESSES="true"))
+        assert file.read_text() == stored
+        for _ in range(2):
+            prepare(self.environ(tmp_path, NODE_STATE=str(tmp_path), ROSTERD_POLICY__STABLE_ADDRESSES="false"))
+            assert file.read_text() == STORED.replace("<OUT>", " weight 0 disabled").replace("HASH", "unconfirmed")
+            assert stat.S_IMODE(file.stat().st_mode) == 0o640
 
     def test_existing_keys_are_kept(self, tmp_path: Path) -> None:
         """The container may be restarted, and other nodes use the same volume."""

@@ -267,3 +267,42 @@ def test_hold_ends_by_its_kind_and_by_the_health_check(why: str, passes: float |
     """A server that stays only because too few others serve has no such time."""
     hold = Held("nodes", "web-1", 100.0, why)
     assert (end_of(hold, TIMES, answers=True), end_of(hold, TIMES, answers=False)) == (passes, fails)
+
+
+class TestReusedAddresses:
+    """Without `stable_addresses`, a check that passes may be answered by another program."""
+
+    limits = PolicySettings(stable_addresses=False)
+
+    @pytest.fixture
+    def balancer(self) -> Balancer:
+        """Return a balancer with two servers, whose checks always pass."""
+        balancer = Balancer(limits=self.limits)
+        balancer.receives(0, web(1), web(2))
+        balancer.check_of("web-1", passes=True)
+        balancer.check_of("web-2", passes=True)
+        return balancer
+
+    @pytest.mark.parametrize("status", ["failed", "leaving", "left"])
+    def test_neither_guard_nor_minimum_keeps_a_member_that_is_gone(self, balancer: Balancer, status: str) -> None:
+        """The only successor fails its check."""
+        balancer.health_score = 7
+        balancer.check_of("web-3", passes=False)
+        decision = balancer.receives(1, web(1, status), web(2, status), web(3))
+        assert (names(decision), decision.guard) == (["web-3"], "")
+
+    def test_unseen_members_outlast_a_restart_of_the_agent_but_not_the_hold_time(self, balancer: Balancer) -> None:
+        decision = balancer.receives(100)
+        assert [end_of(hold, self.limits, answers=True) for hold in decision.held] == [100 + HOLD] * 2
+        assert decision.review_at == 100 + HOLD
+        assert names(balancer.decides(100 + HOLD - 0.1)) == ["web-1", "web-2"]
+        assert names(balancer.decides(100 + HOLD)) == []
+
+    def test_unseen_members_stay_while_the_agent_does_not_answer(self, balancer: Balancer) -> None:
+        balancer.receives(100)
+        balancer.agent_answers = False
+        assert names(balancer.decides(100 + LONGEST)) == ["web-1", "web-2"]
+
+    def test_alive_member_with_invalid_tags_confirms_its_address(self, balancer: Balancer) -> None:
+        assert names(balancer.receives(1, web(1, weight="heavy"), web(2))) == ["web-1", "web-2"]
+        assert names(balancer.receives(2, web(1, "failed", weight="heavy"), web(2))) == ["web-2"]

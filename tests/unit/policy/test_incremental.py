@@ -30,8 +30,8 @@ class Balancer:
     As in the daemon, an incremental decision builds on earlier ones, with what these have passed on.
     """
 
-    def __init__(self, services: tuple[ServiceSettings, ...] = (NODES,)) -> None:
-        self.services = services
+    def __init__(self, services: tuple[ServiceSettings, ...] = (NODES,), limits: PolicySettings = LIMITS) -> None:
+        self.services, self.limits = services, limits
         self.table: Table = EMPTY
         self.view = PolicyInput(served={}, answering={}, health_score=0)
         self.decision: Decision | None = None
@@ -62,10 +62,10 @@ class Balancer:
             answered=self.answered,
             **(view or {}),  # type: ignore[arg-type]
         )
-        decision = decide(table, self.services, following, LIMITS, self.now)
+        decision = decide(table, self.services, following, self.limits, self.now)
         if self.decision is not None:
             past = Past(self.table, self.view, self.decision)
-            by_change = decide_changes(past, table, Ports(self.services), following, LIMITS, self.now)
+            by_change = decide_changes(past, table, Ports(self.services), following, self.limits, self.now)
             if by_change is not None:
                 assert by_change == decision
                 assert (by_change.taken, by_change.holds) == (decision.taken, decision.holds)
@@ -134,17 +134,19 @@ FULL_AND_ONE_PLACE = [
 """There is no room for the last member, and another member has the same address."""
 
 
-@pytest.mark.parametrize("max_servers", [3, 1_000])
-def test_incremental_decision_for_single_members_equals_the_complete_one(max_servers):
+@pytest.mark.parametrize(
+    ("max_servers", "limits"), [(3, LIMITS), (1_000, LIMITS), (4, PolicySettings(stable_addresses=False))]
+)
+def test_incremental_decision_for_single_members_equals_the_complete_one(max_servers, limits):
     """Members fail, flap, have invalid tags and claim addresses of others. An operator and the guard interfere."""
     rng = Random(max_servers)  # noqa: S311  a seeded test
     sequences = [FULL_AND_ONE_PLACE, *([random_event(rng) for _ in range(12)] for _ in range(80))]
-    incremental = sum(run(sequence, max_servers).by_change for sequence in sequences)
+    incremental = sum(run(sequence, max_servers, limits).by_change for sequence in sequences)
     assert incremental > sum(map(len, sequences)) / 2
 
 
-def run(sequence: list[Event], max_servers: int) -> Balancer:
-    balancer = Balancer((NODES.model_copy(update={"max_servers": max_servers}), *SERVICES[1:]))
+def run(sequence: list[Event], max_servers: int, limits: PolicySettings = LIMITS) -> Balancer:
+    balancer = Balancer((NODES.model_copy(update={"max_servers": max_servers}), *SERVICES[1:]), limits)
     members = {number: web(number) for number in _NUMBERS[:4]}
     for _ in range(2):
         balancer.step(*members.values())
