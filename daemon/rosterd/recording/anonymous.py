@@ -1,97 +1,154 @@
 """Anonymizes a recording so that it still replays to the same decisions. Pure.
 
+The result is built from what this module lists, so any other setting, tag, section or reason is left out.
+
 - Names keep their order, since ties are decided by name. A name that does not parse is replaced by one that does not.
-- Addresses keep their first half, and stay in the same networks within it: the policy looks at networks.
-- Tags that no service matches, and that mean nothing to rosterd, are left out.
+- Addresses keep their first half, and stay in the same networks: the policy looks at networks.
+- Tags that a service matches or gives to the template get other names and values, which compare as before.
+- Server ids are numbered anew: they are hashes of names and addresses, which could be guessed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from hashlib import blake2b
-from ipaddress import ip_address
-from typing import Any
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import Final
 
-from rosterd.members.validation import NAME, RESERVED_NAMES, denial_reason
-from rosterd.model import Address
+from rosterd.escaping import printable
+from rosterd.hold_reasons import REASONS
+from rosterd.members.table import ROLE
+from rosterd.members.validation import (
+    NAME,
+    NUMBER,
+    RESERVED_NAMES,
+    denial_reason,
+    effective_address,
+    parse_status,
+    stripped_tags,
+    template_tags,
+)
+from rosterd.model import Address, AdminState
 from rosterd.recording.frames import Frame, Json
-from rosterd.settings import ServiceSettings
+from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.settings.servers import static_name
+from rosterd.settings.values import STORED
 
-MEANINGFUL_TAGS = frozenset({"node", "port", "weight", "state"})
+HARMLESS_OF_SERVICE: Final = frozenset({"port", "weight", "min_servers", "max_servers", "sticky"})
+"""Numbers and choices that decide which members serve. No free text belongs here."""
+
+_HARMLESS_OF_POLICY: Final = (bool, int, float)
+"""Types of values: nearly every key of the policy decides."""
+
+_HARMLESS_FACTS: Final = ("health_score", "agent_answers", "guard_overridden", "knows_answered")
+_HARMLESS_VALUES: Final = frozenset({"", ROLE, "backend"})
+_STATES: Final = frozenset(state.value for state in AdminState)
+
+_ADDRESS = r"(?P<address>[0-9a-f.:]+)(?:, which leads to (?P<target>[0-9.]+),)?"
+_HARMLESS_REASONS: Final = tuple(
+    re.compile(words)
+    for words in (
+        f"damped|kept: (?:{'|'.join(REASONS)})",
+        r"(?P<name>\S+) has its port",
+        "the template has a server of its own by this name: rename one of the two",
+        r"the template has it track (?P<server>\S+), which is not served",
+        rf"{_ADDRESS} port \d+ is the balancer's own",
+        rf"{_ADDRESS} is this machine's own address: policy\.own_ports does not name port \d+",
+        rf"address {_ADDRESS} (?:is loopback, which policy\.networks does not name|is in none of policy\.networks)",
+    )
+)
+"""The recorded reasons, with a group for each part that is replaced."""
+
+_Rule = Callable[[Json], Json]
 
 
 def anonymized(frames: Sequence[Frame], key: bytes) -> list[Frame]:
     """Return the frames with other names and addresses; `key` is secret, and makes each recording different."""
-    static = sorted({static_name(each) for service in _settings_in(frames) for each in service.static_servers})
-    names = {**_renamed(_names(frames), "node"), **{name: f"static-{n}:1" for n, name in enumerate(static, 1)}}
-    services = _renamed(_services(frames), "service")
-    tags = MEANINGFUL_TAGS.union(*(service.match for service in _settings_in(frames)))
+    services = [each for frame in frames for each in _services_in(frame) or ()]
+    anonymizer = _Anonymizer(services, key)
+    for frame in frames:  # names can be numbered in their order only when all are known
+        anonymizer.frame(frame)
+    anonymizer.number_names()
+    return [anonymizer.frame(frame) for frame in frames]
 
-    @cache
-    def address(text: str) -> str:
-        return str(_moved(ip_address(text), key))
 
-    words = _Anonymizer(names, services, address, tags)
-    return [words.frame(frame) for frame in frames]
+def _services_in(frame: Frame) -> list[ServiceSettings] | None:
+    found = frame["set"].get("settings", {}).get("services")
+    return found and [ServiceSettings.model_validate(each, context=STORED) for each in found]
 
 
 class _Anonymizer:
     """Replaces names and addresses; each section of a frame has a rule for its keys, and one for its values."""
 
-    def __init__(
-        self, names: Mapping[str, str], services: Mapping[str, str], address: Callable[[str], str], tags: frozenset[str]
-    ) -> None:
-        self._names = names
-        self._services = services
-        self._address = address
-        self._tags = tags
-        self._keys: Mapping[str, Callable[[str], str]] = {
-            **dict.fromkeys(("members", "damped", "strictly_damped"), self._name),
-            **dict.fromkeys(("facts", "settings"), str),
-            "tracked": self._service,
-            "history": self._place,
-        }
-        self._values: Mapping[str, Callable[[Json], Json]] = {
-            "members": self._entry,
-            "served": self._line,
-            "decided": self._line,
-            "history": lambda uses: [[self._name(name), until] for name, until in uses],
-            "tracked": self._service,
-            "why": lambda text: " ".join(map(self._word, text.split())),
-            "own_addresses": lambda addresses: sorted(map(self._address, addresses)),
-            "own_binds": lambda binds: sorted(map(self._bind, binds)),
-            "services": lambda services: [self._settings(service) for service in services],
-        }
+    def __init__(self, services: Sequence[ServiceSettings], key: bytes) -> None:
+        self._key = key
+        self._address: Callable[[str], str] = cache(lambda text: str(_moved(ip_address(text), key)))
+        self._aliases: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        self._ids: dict[int, int] = {}
+        self._service_names = {each.name for each in services}
+        self._matched = {"role"}.union(*(each.match for each in services))
+        self._patterns = sorted({pair for each in services for pair in each.tags.items()})
+        static = sorted({static_name(server) for each in services for server in each.static_servers})
+        self._static = {name: f"static-{number}:1" for number, name in enumerate(static, 1)}
+        self._current: Mapping[str, ServiceSettings] = {}
+
+    def number_names(self) -> None:
+        """Give each name that has occurred its alias."""
+        for word, aliases in self._aliases.items():
+            width = len(str(len(aliases)))
+            for number, name in enumerate(sorted(aliases), 1):
+                aliases[name] = f"{word}{'-' if word != 'node' or NAME.fullmatch(name) else ' '}{number:0{width}}"
 
     def frame(self, frame: Frame) -> Frame:
-        return {
-            **frame,
-            "set": {
-                section: {self._key(section, key): self._value(section, key, value) for key, value in values.items()}
-                for section, values in frame["set"].items()
-            },
-            "gone": {section: [self._key(section, key) for key in keys] for section, keys in frame["gone"].items()},
+        if services := _services_in(frame):
+            self._current = {each.name: each for each in services}
+        new = {name: dict(self._section(name, values)) for name, values in frame["set"].items()}
+        gone = {name: list(map(rules[0], keys)) for name, keys in frame["gone"].items() if (rules := self._rules(name))}
+        outer = {key: frame[key] for key in ("at", "time", "is_whole")}
+        return {**outer, "set": {name: values for name, values in new.items() if values}, "gone": gone}
+
+    def _section(self, name: str, values: Mapping[str, Json]) -> Iterator[tuple[str, Json]]:
+        if name in {"facts", "settings"}:
+            by_key: Mapping[str, _Rule] = {
+                **dict.fromkeys(_HARMLESS_FACTS, _same),
+                "own_addresses": lambda addresses: sorted(map(self._address, addresses)),
+                "own_binds": lambda binds: sorted(map(self._bind, binds)),
+                "policy": self._policy,
+                "services": lambda _: list(map(self._settings, self._current.values())),
+            }
+            yield from ((key, by_key[key](value)) for key, value in values.items() if key in by_key)
+        elif name in {"served", "decided"}:
+            yield from ((self._server(key), self._line(key, line)) for key, line in values.items())
+        elif rules := self._rules(name):
+            yield from ((rules[0](key), rules[1](value)) for key, value in values.items())
+
+    def _rules(self, section: str) -> tuple[_Rule, _Rule] | None:
+        rules: Mapping[str, tuple[_Rule, _Rule]] = {
+            **dict.fromkeys(("damped", "strictly_damped"), (self._name, _same)),
+            **dict.fromkeys(("answering", "answered", "by_hand", "served", "decided"), (self._server, _same)),
+            "members": (self._name, self._entry),
+            "template_servers": (self._server, self._id),
+            "tracked": (self._service, self._service),
+            "history": (self._place, lambda uses: [[self._name(name), until] for name, until in uses]),
+            "why": (self._server, self._reason),
         }
+        return rules.get(section)
 
-    def _key(self, section: str, key: str) -> str:
-        return self._keys.get(section, self._server)(key)
-
-    def _value(self, section: str, key: str, value: Json) -> Json:
-        """Facts and settings have a rule by their key."""
-        rule = self._values.get(key if section in {"facts", "settings"} else section)
-        return value if rule is None else rule(value)
+    def _alias(self, word: str, text: str) -> str:
+        return self._aliases[word].setdefault(text, "")
 
     def _name(self, name: str) -> str:
-        return self._names.get(name, name)
+        return name if name in RESERVED_NAMES or not name else self._alias("node", name)
 
     def _service(self, name: str) -> str:
-        return self._services.get(name, name)
+        return self._alias("service", name)
 
     def _server(self, key: str) -> str:
         service, _, name = key.partition("/")
-        return f"{self._service(service)}/{self._name(name)}"
+        return f"{self._service(service)}/{self._static.get(name) or self._name(name)}"
 
     def _place(self, key: str) -> str:
         service, bind = key.split("/", 1)
@@ -101,85 +158,115 @@ class _Anonymizer:
         address, _, port = text.partition("/")
         return f"{self._address(address)}/{port}"
 
-    def _line(self, line: Json) -> Json:
-        return [line[0], self._address(line[1]), *line[2:5]]
+    def _id(self, number: int | None) -> int | None:
+        return number and self._ids.setdefault(number, len(self._ids) + 1)
 
-    def _settings(self, service: Json) -> Json:
-        if static := ServiceSettings.model_validate(service).static_servers:
-            service = {**service, "static_servers": [self._name(static_name(each)) for each in static]}
-        service = {key: value for key, value in service.items() if key != "server_tls"}
-        names = {key: self._service(service[key]) for key in ("name", "canary_of") if service.get(key)}
-        return {**service, **names, "hosts": [], "paths": [], "strip_path": False, "tags": {}, "spill_priority": []}
+    def _line(self, key: str, line: Json) -> Json:
+        number, address, port, weight, state, *rest = line
+        service = self._current.get(key.partition("/")[0])
+        tags = {
+            self._template_tag(tag, service.tags[tag]): value and self._alias("value", value)
+            for tag, value in (rest[0] if rest else {}).items()
+            if service and tag in service.tags
+        }
+        return [self._id(number), self._address(address), port, weight, state, *([tags] if tags else [])]
+
+    def _reason(self, reason: str) -> str:
+        found = next(filter(None, (words.fullmatch(reason) for words in _HARMLESS_REASONS)), None)
+        if found is None:
+            return "not shown"
+        rules = {"name": self._name, "server": self._server, "address": self._address, "target": self._address}
+        for group, text in reversed(found.groupdict().items()):
+            if text:
+                reason = reason[: found.start(group)] + rules[group](text) + reason[found.end(group) :]
+        return reason
+
+    def _policy(self, given: Json) -> Json:
+        policy = PolicySettings.model_validate(given, context=STORED)
+        networks = []
+        for network in policy.networks:
+            move = _moved if network.num_addresses == 1 else _shuffled
+            networks.append(str(ip_network((move(network[0], self._key), network.prefixlen), strict=False)))
+        numbers = {key: value for key, value in policy if isinstance(value, _HARMLESS_OF_POLICY)}
+        return {"networks": networks, "own_ports": list(policy.own_ports), **numbers}
+
+    def _settings(self, service: ServiceSettings) -> Json:
+        return {
+            "name": self._service(service.name),
+            "static_servers": [self._static[static_name(each)] for each in service.static_servers],
+            "match": dict(self._tag(tag, value) for tag, value in service.match.items()),
+            "tags": {self._template_tag(*pair): "value-[0-9]+" for pair in service.tags.items()},
+            **service.model_dump(mode="json", include=set(HARMLESS_OF_SERVICE)),
+        }
 
     def _entry(self, row: Json) -> Json:
+        kept = {key: row[key] for key in ("status", "since", "unfit_since")}
         if (record := row["record"]) is None:
-            return row
-        tags = {
-            self._tag(key): value for key, value in record["tags"].items() if key in self._tags or self._tag(key) != key
-        }
-        if "node" in tags:
-            tags["node"] = self._name(tags["node"])
+            return {**kept, "record": None}
         raw = bytes.fromhex(record["address"])
-        moved = ip_address(self._address(str(ip_address(raw)))).packed if len(raw) in (4, 16) else raw
-        return {**row, "record": {**record, "name": self._name(record["name"]), "address": moved.hex(), "tags": tags}}
+        address = _moved(ip_address(raw), self._key).packed if len(raw) in (4, 16) else bytes(len(raw))
+        status = record["status"] if parse_status(record["status"].encode("latin-1")) else "none"
+        hidden = {"name": self._name(record["name"]), "address": address.hex(), "tags": self._tags(record["tags"])}
+        return {**kept, "record": {**hidden, "port": record["port"], "status": status}}
 
-    def _tag(self, key: str) -> str:
-        """Return the name of a tag, which may end with that of a service."""
-        kind, _, service = key.partition(".")
-        return f"{kind}.{self._service(service)}" if kind in MEANINGFUL_TAGS and service in self._services else key
+    def _tags(self, recorded: Mapping[str, str]) -> dict[str, str]:
+        raw = stripped_tags({tag.encode("latin-1"): value.encode("latin-1") for tag, value in recorded.items()})
+        tags = {printable(tag): printable(value) for tag, value in raw.items()}
+        kept = dict(self._tag(tag, value) for tag, value in tags.items() if tag in self._matched or self._kind(tag))
+        for tag, pattern in self._patterns:
+            if tag in tags:
+                value = template_tags(tags, {tag: pattern})[tag]
+                kept[self._template_tag(tag, pattern)] = self._alias("value", value) if value else "invalid"
+        return kept
 
-    def _word(self, word: str) -> str:
-        """Replace a name or an address within a reason."""
-        try:
-            return self._address(word)
-        except ValueError:
-            return self._name(word)
+    def _kind(self, tag: str) -> str:
+        """Return what a tag means to rosterd, also if it is for one service; empty if it means nothing."""
+        kind, dot, service = tag.partition(".")
+        is_known = kind in {"port", "weight", "state"} and (not dot or service in self._service_names)
+        return kind if is_known or tag == "node" else ""
+
+    def _tag(self, tag: str, value: str) -> tuple[str, str]:
+        """Return a tag of a member or of `match`. A value that was invalid still is."""
+        kind = self._kind(tag)
+        if kind == "node":
+            return tag, self._name(value)
+        if not kind:
+            name = tag if tag == "role" else self._alias("tag", tag)
+            return name, value if value in _HARMLESS_VALUES else self._alias("value", value)
+        name = tag if tag == kind else f"{kind}.{self._service(tag.partition('.')[2])}"
+        is_valid = value.lower() in _STATES if kind == "state" else NUMBER.fullmatch(value)
+        return name, value if is_valid else self._alias("value", value)
+
+    def _template_tag(self, tag: str, pattern: str) -> str:
+        """A tag gets a name for each of its patterns, since a value may fit only some."""
+        return self._alias("template-tag", f"{tag} {pattern}")
+
+
+def _same(value: Json) -> Json:
+    return value
 
 
 def _moved(address: Address, key: bytes) -> Address:
-    """Map an address to another one, preserving the length of common prefixes."""
-    if address.is_unspecified:
-        return address
+    """Return another address to which the same rules apply."""
+    target = effective_address(address)
+    if isinstance(address, IPv6Address) and isinstance(target, IPv4Address):
+        # The IPv4 address inside moves as it does elsewhere.
+        change = int(target) ^ int(_moved(target, key))
+        if address.sixtofour:
+            return IPv6Address(int(_shuffled(address, key)) ^ change << 80)
+        return IPv6Address(int(address) ^ change)
+    moved = _shuffled(address, key)
+    # Single addresses with a meaning, such as ::1 or that of a metadata service, have to stay what they are.
+    is_alike = bool(denial_reason(moved)) is bool(denial_reason(address)) and moved.is_loopback is address.is_loopback
+    return moved if is_alike and not address.is_unspecified else address
+
+
+def _shuffled(address: Address, key: bytes) -> Address:
+    """Map the second half of an address to another one, preserving the length of common prefixes."""
     size, number = address.max_prefixlen, int(address)
     result = number >> size // 2
     for place in range(size // 2 - 1, -1, -1):
         prefix = (number >> (place + 1)).to_bytes(16, "big")
         flip = blake2b(bytes([size, place]) + prefix, key=key, digest_size=1).digest()[0] & 1
         result = result << 1 | ((number >> place & 1) ^ flip)
-    moved = type(address)(result)
-    # Single addresses that may not serve, such as that of a metadata service, have to stay what they are.
-    return moved if bool(denial_reason(moved)) is bool(denial_reason(address)) else address
-
-
-def _renamed(names: Iterable[str], word: str) -> dict[str, str]:
-    ordered = sorted(set(names) - RESERVED_NAMES - {""})
-    width = len(str(len(ordered)))
-    return {
-        name: f"{word}{' ' if not NAME.fullmatch(name) else '-'}{number:0{width}}"
-        for number, name in enumerate(ordered, 1)
-    }
-
-
-def _names(frames: Iterable[Frame]) -> Iterable[str]:
-    for frame in frames:
-        members = frame["set"].get("members", {})
-        yield from members
-        for row in members.values():
-            if record := row["record"]:
-                yield from (record["name"], record["tags"].get("node", ""))
-        for section in ("served", "decided", "why", "template_servers"):
-            yield from (key.partition("/")[2] for key in frame["set"].get(section, {}))
-        for uses in frame["set"].get("history", {}).values():
-            yield from (name for name, _ in uses)
-
-
-def _services(frames: Iterable[Frame]) -> Iterable[str]:
-    for frame in frames:
-        yield from (service["name"] for service in frame["set"].get("settings", {}).get("services", ()))
-
-
-def _settings_in(frames: Iterable[Frame]) -> Iterable[ServiceSettings]:
-    services: Iterable[Any] = (
-        service for frame in frames for service in frame["set"].get("settings", {}).get("services", ())
-    )
-    return map(ServiceSettings.model_validate, services)
+    return type(address)(result)
