@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING, Any
 import docker
 from docker.errors import APIError, DockerException
 
-from haproxy.node.agent_settings import GOSSIP_PORT, AgentSettings, keys_of
+from haproxy.node.agent_settings import GOSSIP_PORT, AgentSettings, keys_of, seeds_in
 from haproxy.node.container import KEY_WITHIN_S, await_key
 from haproxy.node.endpoints import join_endpoint, port_of
 from haproxy.node.serf_agent import agent_config, others, resolve_host
@@ -171,7 +171,7 @@ class Registrar:
     def __init__(self, api: docker.APIClient, environ: Mapping[str, str]) -> None:
         self._api = api
         self._key_file = Path(environ["SERF_ENCRYPT_KEY_FILE"])
-        self._seeds = [seed.strip() for seed in environ.get("SERF_JOIN", "").split(",") if seed.strip()]
+        self._seeds = seeds_in(environ.get("SERF_JOIN", ""))
         own = api.inspect_container(_own_container())
         self._id: str = own["Id"]
         self._image: str = own["Image"]
@@ -395,7 +395,7 @@ class Registrar:
 
 def read_keyring(key_file: Path) -> str:
     """Return Serf's keyring with the gossip key. It is read for each agent, because the key may have been replaced."""
-    keyring = json.dumps([key_file.read_text(encoding="ascii", errors="replace").strip()])
+    keyring = json.dumps([key_file.read_text(encoding="utf-8-sig", errors="replace").strip()])
     try:
         keys_of(keyring)
     except ValueError:

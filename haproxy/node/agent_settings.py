@@ -9,7 +9,7 @@
 | `SERVICE_PORT` | tag `port`; the agent starts when it is listened on, or after 10 s; makes it drainable | no tag |
 | `SERF_TAGS` | further tags, `key=value,key=value` | none |
 | `SERF_JOIN` | nodes to join, `host` or `host:port`, with commas | none |
-| `SERF_JOIN_FILE` | a file with the same, one a line; may be absent; read at every start | none |
+| `SERF_JOIN_FILE` | a file with the same, one a line, and `#` comments; may be absent; read at every start | none |
 | `SERF_SNAPSHOT_FILE` | where Serf keeps the members that it knows; the next start joins these too | no file |
 | `SERF_GOSSIP_PORT` | gossip port | 7946 |
 | `SERF_RPC_ADDRESS` | where the RPC listens, `host:port` | 127.0.0.1:7373 |
@@ -30,6 +30,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from haproxy.node.endpoints import HIGHEST_PORT, is_address, port_of
+from haproxy.node.tags import misread
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -68,6 +69,8 @@ class AgentSettings:
     encrypt_key: str | None = field(repr=False)
     snapshot: Path | None = None
     keyring: Path | None = None
+    doubts: tuple[str, ...] = ()
+    """What would be misread, each with its variable and the remedy; an agent can start in spite of it."""
 
 
 def read_settings(environ: Mapping[str, str]) -> AgentSettings:
@@ -84,13 +87,14 @@ def read_settings(environ: Mapping[str, str]) -> AgentSettings:
         role=reader.name("SERF_ROLE"),
         port=reader.port("SERVICE_PORT"),
         tags=reader.tags("SERF_TAGS"),
-        join=(*reader.words("SERF_JOIN"), *reader.lines("SERF_JOIN_FILE")),
+        join=(*reader.seeds("SERF_JOIN", environ.get("SERF_JOIN", "")), *reader.seed_file("SERF_JOIN_FILE")),
         gossip_port=reader.port("SERF_GOSSIP_PORT") or GOSSIP_PORT,
         rpc_address=reader.host_port("SERF_RPC_ADDRESS", "127.0.0.1:7373"),
         rpc_auth=reader.secret("SERF_RPC_AUTH_FILE"),
         encrypt_key=reader.encrypt_key("SERF_ENCRYPT_KEY_FILE"),
         snapshot=Path(environ["SERF_SNAPSHOT_FILE"]) if environ.get("SERF_SNAPSHOT_FILE") else None,
         keyring=reader.keyring("SERF_KEYRING_FILE"),
+        doubts=tuple(reader.doubts),
     )
     if reader.problems:
         raise AgentSettingsError(reader.problems)
@@ -111,6 +115,16 @@ def read_small_file(path: Path) -> str:
         return content.decode("utf-8-sig")
     except UnicodeDecodeError:
         raise OSError(f"{path} is not UTF-8: save it as UTF-8") from None
+
+
+def seeds_in(text: str) -> tuple[str, ...]:
+    """Return the entries of a list of nodes to join. No entry has a blank, so any usual separator is accepted."""
+    return tuple(re.findall(r"[^\s,;]+", re.sub(r"#.*", "", text)))
+
+
+def _is_seed(text: str) -> bool:
+    found = re.fullmatch(r"(?:[\w.-]+|\[[\w:.%-]+\])(?::(\d+))?", text)
+    return is_address(text) or (found is not None and port_of(found[1] or "1") is not None)
 
 
 def keys_of(keyring: str) -> tuple[str, ...]:
@@ -138,11 +152,13 @@ class _Reader:
     def __init__(self, environ: Mapping[str, str]) -> None:
         self._environ = environ
         self.problems: list[str] = []
+        self.doubts: list[str] = []
 
     def name(self, key: str) -> str:
         text = self._environ.get(key, "")
         if not _NAME.fullmatch(text):
-            self._note(key, f"{text!r} is not a name of letters, digits, '.', '_' and '-'" if text else "missing")
+            remedy = "write 1 to 64 letters, digits, '.', '_' and '-', a letter or digit first"
+            self._note(key, f"{text!r} is not a name: {remedy}" if text else "missing")
         return text
 
     def directory(self, key: str) -> Path:
@@ -158,7 +174,7 @@ class _Reader:
         if not text:
             return None
         if not is_address(text):
-            self._note(key, f"{text!r} is not an IP address")
+            self._note(key, f"{text!r} is not an IP address: write one without a port or a prefix length")
         return text
 
     def port(self, key: str) -> int | None:
@@ -174,25 +190,33 @@ class _Reader:
         text = self._environ.get(key) or default
         host, colon, port = text.rpartition(":")
         if not (colon and host and port_of(port)):
-            self._note(key, f"{text!r} is not host:port")
+            self._note(key, f"{text!r} is not host:port, such as {default}")
         return text
 
     def words(self, key: str) -> tuple[str, ...]:
         return tuple(word.strip() for word in self._environ.get(key, "").split(",") if word.strip())
 
-    def lines(self, key: str) -> tuple[str, ...]:
+    def seeds(self, key: str, text: str) -> tuple[str, ...]:
+        seeds = seeds_in(text)
+        remedy = "write host or host:port, without quotes or a scheme"
+        self.doubts += (f"{key}: {seed[:80]!r} is not a node to join: {remedy}" for seed in seeds if not _is_seed(seed))
+        return seeds
+
+    def seed_file(self, key: str) -> tuple[str, ...]:
         path = self._environ.get(key)
-        if not path or not Path(path).exists():
-            return ()
-        return tuple(line.strip() for line in self._content(key, path).splitlines() if line.strip())
+        return self.seeds(key, self._content(key, path)) if path and Path(path).exists() else ()
 
     def tags(self, key: str) -> tuple[tuple[str, str], ...]:
         tags: list[tuple[str, str]] = []
         for word in self.words(key):
-            name, equals, value = word.partition("=")
+            name, equals, value = (part.strip() for part in word.partition("="))
             if not equals or not _TAG_KEY.fullmatch(name):
-                self._note(key, f"{word!r} is not key=value")
+                self._note(
+                    key, f"{word!r} is not key=value, with up to 64 letters, digits, '.', '_' and '-' as the key"
+                )
                 continue
+            if remedy := misread(word):
+                self.doubts.append(f"{key}: {remedy}")
             tags.append((name, value))
         return tuple(tags)
 

@@ -9,6 +9,8 @@ The variables are those of agent_settings.py. Rules:
   would do so itself, and take its own last name for another member.
 - Tags live in a file, so that an operator's `serf tags` (say `state=drain`) outlives a crash of the agent. What the
   environment says of `node`, `role` and `port` always wins; its further tags are only where a node begins.
+- A setting that would be misread, or that leaves no room for `state=drain`, is refused at the first start. Later it is
+  a warning: a node that has run before must come back, also after an upgrade.
 - A node with a service can be drained: its agent answers the query of state_handler.py. Others have no handler, and so
   none that could hold their agent up.
 - Secrets are in files of mode 0600, never on a command line.
@@ -31,16 +33,19 @@ from typing import TYPE_CHECKING, TypeAlias
 from haproxy.node import log_relay, state_handler
 from haproxy.node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from haproxy.node.endpoints import join_endpoint, split_endpoint
-from haproxy.node.tags import MAX_BYTES, encoded_size, fitting
+from haproxy.node.membership import BALANCER
+from haproxy.node.tags import MAX_BYTES, TagError, encoded_size, fitting, require_room
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     Resolve: TypeAlias = Callable[[str], Sequence[str]]
 
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
 EXIT_SETTINGS = 2
+
+_FIXED_BY = {"node": "NODE", "role": "SERF_ROLE", "port": "SERVICE_PORT"}
 
 # --- 1: the configuration ---------------------------------------------------------------------------------------
 
@@ -81,18 +86,42 @@ def agent_tags(settings: AgentSettings, remembered: Mapping[str, str]) -> dict[s
     """Return the tags for the start. An operator's tags have priority over the environment's further tags.
 
     Raises:
-        AgentSettingsError: the tags are longer than Serf's limit.
+        AgentSettingsError: the tags are longer than Serf's limit; or it is the first start, and a setting is doubtful.
     """
     fixed = {"node": settings.node, "role": settings.role}
     if settings.port is not None:
         fixed["port"] = str(settings.port)
-    if (size := encoded_size(dict(settings.tags) | fixed)) > MAX_BYTES:
-        raise AgentSettingsError([f"SERF_TAGS: all tags together have {size} bytes encoded, more than {MAX_BYTES}"])
-    wanted = {**dict(settings.tags), **remembered, **fixed}
-    tags = fitting(wanted)
-    for key in wanted.keys() - tags.keys():
-        sys.stderr.write(f"serf agent: dropped the tag {key}, since Serf allows {MAX_BYTES} bytes for all tags\n")
+    given = dict(settings.tags) | fixed
+    if (size := encoded_size(given)) > MAX_BYTES:
+        raise AgentSettingsError(
+            [f"SERF_TAGS: all tags together have {size} bytes encoded, more than {MAX_BYTES}: shorten or delete some"]
+        )
+    doubts = [*settings.doubts, *_tag_doubts(settings, fixed)]
+    if doubts and not remembered:
+        raise AgentSettingsError(doubts)
+    wanted = {**given, **remembered, **fixed}
+    # Without its port, a server would get the requests of another service.
+    tags = fitting(wanted, {key: value for key, value in given.items() if key in fixed or key.startswith("port.")})
+    doubts += (
+        f"dropped the tag {key}={value[:64]}, since Serf allows {MAX_BYTES} bytes for all tags"
+        for key, value in wanted.items()
+        if tags.get(key) != value
+    )
+    sys.stderr.write("".join(f"serf agent: {doubt}\n" for doubt in doubts))
     return tags
+
+
+def _tag_doubts(settings: AgentSettings, fixed: Mapping[str, str]) -> Iterator[str]:
+    used = dict(settings.tags) | dict(fixed)
+    for key, value in settings.tags:
+        if used[key] != value:
+            winner = _FIXED_BY[key] if key in fixed else f"{key}={used[key]}"
+            yield f"SERF_TAGS: {key}={value} has no effect beside {winner}: remove one"
+    if settings.role != BALANCER:
+        try:
+            require_room(used)
+        except TagError as error:
+            yield f"SERF_TAGS: {error}"
 
 
 def others(entries: Iterable[str], own_addresses: frozenset[str], gossip_port: int, resolve: Resolve) -> list[str]:
@@ -132,7 +161,7 @@ def resolve_host(host: str) -> list[str]:
     """Return all present addresses of a host; none if it does not resolve."""
     try:
         answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except OSError:
+    except (OSError, UnicodeError):  # the latter for an empty or overlong label
         return []
     return list(dict.fromkeys(str(answer[4][0]) for answer in answers))
 

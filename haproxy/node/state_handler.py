@@ -44,6 +44,8 @@ QUERY = "rosterd-state"
 CHANGES = {"ready": "-delete={tag}", "drain": "-set={tag}=drain", "maint": "-set={tag}=maint"}
 """The change of tags for each payload. A node without the tag is ready."""
 
+_NO_CHANGE = "-delete=rosterd-no-such-tag"
+
 SERVICE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", re.ASCII)
 
 OK = "ok"
@@ -110,6 +112,10 @@ def change_tags(changes: Sequence[str], environ: Mapping[str, str], longest_s: f
         )
     except subprocess.TimeoutExpired:
         return f"error: serf tags: no end after {longest_s:g} s"
+    if done.returncode and b"exceeds limit" in done.stdout and changes != [_NO_CHANGE]:
+        # Serf has saved the tags that it refused, and would not start with them. This saves those that it has.
+        change_tags([_NO_CHANGE], environ, longest_s)
+        return "error: the node's tags leave no room for the state in Serf's 512 bytes: shorten or delete some"
     if done.returncode:
         return f"error: serf tags: {done.stdout.decode(errors='replace').strip()}"
     return OK

@@ -41,17 +41,29 @@ def require_room(tags: Mapping[str, str]) -> None:
         )
 
 
-def fitting(tags: Mapping[str, str]) -> dict[str, str]:
-    """Return the tags without the longest optional ones, until they fit.
+def fitting(tags: Mapping[str, str], required: Mapping[str, str]) -> dict[str, str]:
+    """Return `required`, which must fit, with as many of `tags` as fit: the state and the ports first, then short ones.
 
     Serf writes its tags file before it checks the size, so a refused `serf tags` leaves one that stops its start.
     """
-    kept = dict(tags)
-    optional = [key for key in tags if key.partition(".")[0] not in {*FIXED, "state"}]
-    optional.sort(key=lambda key: len(key + tags[key]))
-    while optional and encoded_size(kept) > MAX_BYTES:
-        del kept[optional.pop()]
+
+    def rank(key: str) -> tuple[bool, bool, bool, int]:
+        return key != "state", key.partition(".")[0] != "port", not key.startswith("state."), len(key + tags[key])
+
+    kept = dict(required)
+    for key in sorted(tags, key=rank):
+        if encoded_size({**kept, key: tags[key]}) <= MAX_BYTES:
+            kept[key] = tags[key]
     return kept
+
+
+def misread(pair: str) -> str:
+    """Return the remedy if `key=value` would not give the tag that was meant; else an empty text."""
+    if re.match(r"[^=]*=[^=]*[\s;][A-Za-z][\w.-]*=", pair):
+        return f"{pair!r} would be one tag: separate tags with commas"
+    if re.fullmatch(r"""[^=]*=\s*(["']).*\1\s*""", pair):
+        return f"{pair!r} would have the quotes in its value: remove them"
+    return ""
 
 
 def parse_tags(words: Iterable[str]) -> dict[str, str]:
@@ -66,14 +78,20 @@ def parse_tags(words: Iterable[str]) -> dict[str, str]:
             key, equals, value = (part.strip() for part in pair.partition("="))
             if not equals or not value.isprintable():
                 raise TagError(f"{pair!r} is not a tag: write KEY=VALUE in printable text, such as weight=10")
-            tags[parse_key(key)] = _value(key, value)
+            if remedy := misread(pair):
+                raise TagError(remedy)
+            value = _value(parse_key(key), value)
+            if tags.setdefault(key, value) != value:
+                raise TagError(f"the tag {key} is given twice: keep one value")
     return tags
 
 
 def parse_key(key: str) -> str:
     """Return the name of a tag that may be changed; TagError for any other."""
     if not _KEY.fullmatch(key):
-        raise TagError(f"{key!r} is not the name of a tag: use letters, digits, '.', '_' and '-', a letter first")
+        raise TagError(
+            f"{key!r} is not the name of a tag: use up to 70 letters, digits, '.', '_' and '-', a letter first"
+        )
     if key in FIXED:
         other = "; `rosterd-node service NAME --port PORT` sets the port in one service" if key == "port" else ""
         raise TagError(f"the tag {key} is set by `rosterd-node join {FIXED[key]}`{other}")

@@ -59,4 +59,4 @@ async def test_tags_are_counted_as_serf_counts_them(agent: SerfAgent, others: di
             await rpc.set_tags({"pad": full["pad"] + "x"})
     left_behind = json.loads((agent.directory / "tags").read_text(encoding="utf-8"))
     assert encoded_size(left_behind) == MAX_BYTES + 1
-    assert encoded_size(fitting(left_behind)) <= MAX_BYTES
+    assert encoded_size(fitting(left_behind, {})) <= MAX_BYTES

@@ -19,6 +19,8 @@ import pytest
 from compose.local.cluster import HOME
 from haproxy.node import log_relay, state_handler
 from tests.support.frozen import freeze
+from tests.support.loopback import free_address
+from tests.support.serf_agent import SerfAgent
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -327,6 +329,17 @@ def test_agent_that_does_not_name_the_node_changes_nothing(tmp_path: Path) -> No
 def test_error_of_serf_is_the_answer(script: str, why: str, tmp_path: Path) -> None:
     """The answer is short enough for the agent, and the exit code is 0: the agent drops answers of failed handlers."""
     assert answer(b"drain web1\n", with_fake_serf(tmp_path, script)) == (0, f"error: {why}")
+
+
+def test_state_without_room_is_refused_and_not_left_in_the_tags_file(tmp_path: Path) -> None:
+    """Serf saves tags before it refuses them, and then does not start with that file."""
+    file, tags = tmp_path / "tags", {"pad": "x" * 500}
+    file.write_text(json.dumps(tags))
+    with SerfAgent(free_address(), tmp_path / "agent", "web1", settings={"tags_file": str(file)}) as agent:
+        environ = {"PATH": os.environ["PATH"], "SERF_SELF_NAME": "web1"}
+        _, text = answer(b"drain web1\n", environ, "--rpc-addr={}:{}".format(*agent.rpc_address))
+    assert "no room" in text
+    assert json.loads(file.read_text()) == tags
 
 
 def test_missing_key_file_or_program_is_the_answer(tmp_path: Path) -> None:

@@ -177,6 +177,51 @@ def test_tag_that_serf_has_refused_does_not_prevent_the_next_start(environ: dict
     assert ("big" in tags, tags["state"]) == (False, "drain")
 
 
+FULL = ",".join(f"port.service-{number:02}=8000" for number in range(22)) + ",port.a=8000"
+"""Fits beside name, role and port, but not with `state=drain`."""
+
+
+@pytest.mark.parametrize(
+    ("variable", "text", "remedy"),
+    [
+        ("SERF_TAGS", FULL, "`state=drain` included"),
+        ("SERF_TAGS", "zone=a weight=10", "commas"),
+        ("SERF_TAGS", "zone='a'", "quotes"),
+        ("SERF_TAGS", "zone=a,zone=b", "beside zone=b"),
+        ("SERF_TAGS", "port=8080", "beside SERVICE_PORT"),
+        ("SERF_JOIN", "http://balancer", "host:port"),
+        ("SERF_JOIN", "balancer:79460", "host:port"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_doubtful_setting_stops_only_the_first_start(
+    environ: dict[str, str], capsys: pytest.CaptureFixture[str], variable: str, text: str, remedy: str
+) -> None:
+    settings = read_settings(environ | {"SERVICE_PORT": "3000", variable: text})
+    with pytest.raises(AgentSettingsError, match=f"^{variable}: .*{remedy}"):
+        agent_tags(settings, {})
+    assert agent_tags(settings, {"node": "web1"})["port"] == "3000"
+    assert remedy in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "refused", [{"state": "drain"}, {"state.a": "maint"}, {"port.other": "9000"}, {"port.a": "8" * 30}]
+)
+def test_refused_tag_gives_way_to_the_ports(environ: dict[str, str], refused: dict[str, str]) -> None:
+    settings = read_settings(environ | {"SERVICE_PORT": "3000", "SERF_TAGS": FULL})
+    before = agent_tags(settings, {"node": "web1"})
+    assert len(before) == 26
+    assert agent_tags(settings, before | refused) == before
+
+
+def test_lists_are_read_as_people_type_them(environ: dict[str, str], tmp_path: Path) -> None:
+    (tmp_path / "seeds").write_text("\ufeff# balancers\r\nc, fd00::1  # new\r\n[fd00::2]:80\r\n")
+    typed = {"SERF_JOIN": "a b:1;", "SERF_JOIN_FILE": str(tmp_path / "seeds"), "SERF_TAGS": "zone = a, q=a=1;b=2,"}
+    settings = read_settings(environ | typed)
+    assert settings.join == ("a", "b:1", "c", "fd00::1", "[fd00::2]:80")
+    assert (settings.tags, settings.doubts) == ((("zone", "a"), ("q", "a=1;b=2")), ())
+
+
 def test_too_many_tags_are_refused(environ: dict[str, str]) -> None:
     """Serf allows 512 bytes of tags. Otherwise the agent would end with an error."""
     environ["SERF_TAGS"] = "big=" + "x" * 500

@@ -27,6 +27,12 @@ def test_tag_that_would_be_refused_or_quarantined_is_an_error(word: str) -> None
         parse_tags([word])
 
 
+@pytest.mark.parametrize("word", ["zone=a weight=10", "zone=a;weight=10", 'zone="a"', "zone=a,zone=b"])
+def test_tag_that_would_be_misread_is_an_error(word: str) -> None:
+    with pytest.raises(TagError, match=r"commas|quotes|twice"):
+        parse_tags([word])
+
+
 def test_tags_leave_room_for_a_drain() -> None:
     require_room({"a": "x" * 493})
     with pytest.raises(TagError, match="513 bytes"):
@@ -35,4 +41,4 @@ def test_tags_leave_room_for_a_drain() -> None:
 
 def test_longest_optional_tag_gives_way() -> None:
     needed = {"node": "web1", "state.api": "drain", "zone": "eu"}
-    assert fitting(needed | {"note": "x" * 500}) == needed
+    assert fitting(needed | {"note": "x" * 500}, {}) == needed
