@@ -122,11 +122,13 @@ def render(
 def render_now(
     status: Json, events: Iterable[Json], beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
 ) -> bytes:
-    return render(status, events, datetime.now(UTC), beside, search).encode()
+    return render(status, events, datetime.now(UTC), beside, search).encode(
+        errors="replace"
+    )  # a template may not be UTF-8
 
 
 def render_explanation(answer: Json, error: str = "") -> bytes:
-    return _template("explanation.html").render(answer=answer, error=error).encode()
+    return _template("explanation.html").render(answer=answer, error=error).encode(errors="replace")
 
 
 def first_services(services: Sequence[Json]) -> Sequence[Json]:

@@ -204,7 +204,7 @@ async def _render(settings_file: Path | None, members_file: str | None, renderer
     table, view, status = _members(revision, members_file, answers)
     revision = _beside_others(revision, table, status)
     desired = await renderer.desired(revision, _decided(revision, table, view, status))
-    click.echo(desired.text, nl=False)
+    click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
     return 0
 
 

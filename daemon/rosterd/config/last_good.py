@@ -33,6 +33,9 @@ _BUNDLE = "rosterd template with its included files"
 
 _BUNDLE_START = re.compile(rf'\{{\s*"content": "{_BUNDLE}"')
 
+_NOT_UTF8 = re.compile("[\udc80-\udcff]")
+"""Stands for a byte of another encoding. JSON escapes it; in a plain copy it would look like damage."""
+
 FORMAT_FILE = "format-version"
 """Has the version of the state directory's layout. Version 1 is that of all releases so far, and needs no file."""
 
@@ -97,7 +100,7 @@ class GoodTemplate:
 
 
 def _bundled(template: Template) -> str:
-    if not template.parts:
+    if not template.parts and not _NOT_UTF8.search(template.source):
         return template.source
     parts = {part.name: part.source for part in template.parts}
     return json.dumps({"content": _BUNDLE, "version": 1, "template": template.source, "parts": parts}, indent=1) + "\n"

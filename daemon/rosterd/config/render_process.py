@@ -56,8 +56,10 @@ def _response(
     signal.setitimer(signal.ITIMER_PROF, max_cpu_s(variables))
     try:
         if loops is None:
-            return TEXTS, [rendered(template, each, max_text).encode() for each in variables]
-        return TEXTS, [text.encode() for text in separated(template, variables[0], loops, max_text)]
+            texts = [rendered(template, each, max_text) for each in variables]
+        else:
+            texts = list(separated(template, variables[0], loops, max_text))
+        return TEXTS, [text.encode("utf-8", "surrogateescape") for text in texts]
     except TemplateError as error:
         return MISTAKE, [str(error).encode("utf-8", "replace")]
     except MemoryError:

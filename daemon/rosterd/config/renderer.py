@@ -197,7 +197,10 @@ async def _exchange(connection: socket.socket, request: bytes, count: int, max_t
     expected = count if kind == TEXTS else 1
     if await _read_length(connection, count) != expected:
         raise _Ended(_INVALID_RESPONSE)
-    texts = [(await _read(connection, await _read_length(connection, max_bytes))).decode() for _ in range(expected)]
+    texts = [
+        (await _read(connection, await _read_length(connection, max_bytes))).decode("utf-8", "surrogateescape")
+        for _ in range(expected)
+    ]
     if kind == MISTAKE:
         raise TemplateError(texts[0])
     return tuple(texts)

@@ -121,7 +121,7 @@ def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
         if room < 0:
             raise ValueError(f"the text is longer than {max_text} characters")
         if not piece.isascii():
-            piece.encode()  # otherwise the write fails later, without the template's name in the error
+            piece.encode("utf-8", "surrogateescape")  # or the write fails later, without the template's name
         yield piece
 
 

@@ -86,7 +86,7 @@ class Generation:
             return 0
         _, name, address, port, weight, state = _row(service, server, self.unweighted)
         text = f"{service} {name} {address} {port} {weight} {state.value}"
-        return int.from_bytes(sha256(text.encode()).digest()[:_HASH_BYTES], "big")
+        return int.from_bytes(sha256(text.encode("utf-8", "surrogateescape")).digest()[:_HASH_BYTES], "big")
 
 
 def of_desired(

@@ -80,7 +80,7 @@ async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tu
         # Before the daemon has run, these files do not exist; HAProxy would refuse the text, or warn.
         for absent in (each for each in (proxy.hosts_file, proxy.counters_file) if not each.exists()):
             text = text.replace(str(absent), "/dev/null")
-        path.write_text(text, encoding="utf-8")
+        path.write_text(text, encoding="utf-8", errors="surrogateescape")
         warnings = await check(
             proxy.binary,
             path,
