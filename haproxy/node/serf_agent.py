@@ -198,8 +198,11 @@ def remembered_members(path: Path | None) -> list[str]:
 def remembered_tags(path: Path) -> dict[str, str]:
     """Return the tags of this node's last agent; none if there was none, or if it crashed while it wrote them."""
     try:
-        tags = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+        tags = json.loads(path.read_text(encoding="utf-8-sig"))
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError) as error:
+        sys.stderr.write(f"serf agent: {path} cannot be read ({error}): set the node's state and tags again\n")
         return {}
     return {str(key): str(value) for key, value in tags.items()} if isinstance(tags, dict) else {}
 
