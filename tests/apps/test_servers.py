@@ -248,10 +248,15 @@ def test_websocket_reaches_a_server_with_http2_and_tls(site):
     upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
     locations = f"location /ws {{ proxy_pass http://{echo.address}:{echo.port}; {upgrade} }}"
     server = nginx_with_tls(site, locations + " location /version { return 200 $server_protocol; }", site.pem)
-    balancer = site.start({"protocol": "h2", "server_tls": {"ca_file": site.ca}})
-    site.join(server)
+    balancer = site.start({"protocol": "h2", "server_tls": {"ca_file": site.ca}, "wait_for_server_s": 25})
+    with ThreadPoolExecutor() as pool:
+        waited = pool.submit(send, load(balancer.haproxy, WEBSOCKETS, path="/ws", most=1))
+        balancer.until(lambda: balancer.daemon.status()["services"][0]["waiting"], "the handshake to wait")
+        site.join(server)
+    assert failed(waited.result()) == []
     assert balancer.get(path="/version")[1] == "HTTP/2.0"
     assert failed(send(load(balancer.haproxy, WEBSOCKETS, path="/ws", most=3))) == []
+    assert balancer.get(path="/version")[1] == "HTTP/2.0"
 
 
 def test_sni_follows_the_host_for_a_server_with_several_sites(site):

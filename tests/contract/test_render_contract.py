@@ -25,6 +25,7 @@ def test_haproxy_accepts_each_golden_file(case: str, tmp_path: Path) -> None:
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, cwd=TREE, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode == 0, result.stderr
+    assert ":wait" not in result.stdout + result.stderr, "a warning about the frontend in which requests wait"
 
 
 def test_haproxy_accepts_every_key_of_tls(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, parse_sessions
-from tests.support.balancer import Balancer
+from tests.support.balancer import Balancer, throughout
 from tests.support.web_server import WebServer
 
 SERVICE = {"name": "nodes", "wait_for_server_s": 80, "max_waiting": 4}
@@ -127,6 +127,17 @@ def test_request_that_waited_is_like_one_that_did_not(tmp_path, size):
         balancer.add_web()
         assert waited.result()[2].startswith(b"POST /v1/x ")
         assert waited.result() == exchange()
+
+
+def test_request_waits_longer_than_a_client_may_be_silent(tmp_path):
+    with Balancer(tmp_path, {"services": [SERVICE], "proxy": {"client_timeout_s": 0.2}}) as balancer:
+        balancer.start()
+        with ThreadPoolExecutor() as pool:
+            request = pool.submit(send, balancer, "POST")
+            wait_until_waiting(balancer, 1)
+            throughout(lambda: not request.done(), 0.6, "the request waits")
+            balancer.add_web()
+        assert request.result() == 200
 
 
 def test_clients_that_use_up_maxconn_leave_room_to_wait(tmp_path):

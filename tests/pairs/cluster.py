@@ -125,7 +125,7 @@ class Cluster:
         self.service = {"name": "nodes", "check": {"path": "/check", "interval_s": 1.0, "timeout_s": 10.0}, **service}
         self.nodes = [Node(f"web{number}", zone) for number, zone in enumerate(ZONES)]
         services = self._prepare(directory)
-        proxy = {"socket_timeout_s": 2.0, "connect_timeout_s": 10.0}
+        proxy = {"socket_timeout_s": 2.0, "connect_timeout_s": 10.0, "last_server_grace_s": 5}
         self.balancer = Balancer(directory, {"services": services, "proxy": proxy})
         self.balancer.agent.tags = {**self.balancer.agent.tags, "zone": ZONES[0]}
         self.daemon, self.haproxy, self.until = self.balancer.daemon, self.balancer.haproxy, self.balancer.until

@@ -6,8 +6,7 @@
 -- If txn.canary names a backend, a server of that one ends the wait too. txn.backend is then where the request goes on.
 -- txn.may_go is set only if it does. A request with txn.is_surplus does not wait.
 --
--- Both work as `tcp-request content` and as `http-request`. Once HAProxy has parsed a whole request, it may no longer
--- notice that the client leaves, so the first form comes first. The second holds what does not fit into a buffer.
+-- Both work as `tcp-request content`, while the request fits into a buffer, and as `http-request`.
 
 local WAIT_SERVER = "rosterd:wait"
 local POLL_MS = 50

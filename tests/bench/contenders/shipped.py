@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 _RENDER_S = 20.0
 
+GRACE = "last_server_grace_s = 5"
+
 
 def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int], admin: tuple[str, int]) -> str:
     """Return the settings of haproxy/rosterd.toml with other paths and addresses."""
@@ -44,6 +46,8 @@ def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int],
             'runtime_bind = ""',
             'syslog_socket = ""',
             f'error_503_file = "{HAPROXY_HOME}/errors/503.http"',
+            'unrouted = "not_found"',
+            GRACE,
             "[policy]",
             'networks = ["127.0.0.0/8"]',
             "[admin]",
