@@ -5,12 +5,14 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
 from rosterd.api.members import records_of
 from rosterd.errors import MembersFileError, SettingsError
 from rosterd.settings import load
+from tests.support.balancer import Balancer
 from tests.support.documented import TREE
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
@@ -89,6 +91,28 @@ def test_render_accepts_the_output_of_serf(tmp_path):
 def test_replay_accepts_a_recording_that_powershell_saved():
     piped = f"{RECORDING.read_text()}\n".replace("\n", "\r\n").encode("utf-16")
     assert rosterd("replay -", piped) == (0, "10 decisions made again, no differences\n", "")
+
+
+def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path, monkeypatch):
+    """Also through a change of servers, a rejected edit, and a start from the last good copy."""
+    added = b"    # f\xfcr M\xfcller\n    http-response set-header x-city K\xf6ln\n"
+    monkeypatch.chdir(TREE)  # the daemon is forked from a module of the tests
+    (tmp_path / "b").mkdir()
+    with Balancer(tmp_path / "b", {"reload": {"min_interval_s": 0.1}}) as balancer:
+        source = balancer.template.read_bytes().replace(b"frontend traffic\n", b"frontend traffic\n" + added)
+        balancer.template.write_bytes(source)
+        balancer.start()
+        balancer.wait_served(balancer.add_web())
+        assert balancer.get()[2].get("x-city") == "K\xf6ln"
+        assert balancer.daemon.command("check").returncode == 0
+        mark = balancer.daemon.mark()
+        balancer.template.write_bytes(source.replace(added, b"    K\xf6ln\n"))
+        balancer.daemon.wait_event("config.candidate_rejected", mark)
+        with urlopen(f"http://{load(balancer.daemon.settings_file).admin.listen}/", timeout=30) as page:
+            assert b"K?ln" in page.read()
+        balancer.restart_daemon()
+        balancer.wait_served(balancer.add_web())
+        assert balancer.get()[2].get("x-city") == "K\xf6ln"
 
 
 def test_spaces_after_a_tag_are_named_as_the_cause_of_broken_rules():

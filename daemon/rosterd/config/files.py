@@ -26,7 +26,7 @@ from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE
 from rosterd.settings import Settings, load, old_names
 from rosterd.system.file_reader import FilesHang, read_within
-from rosterd.system.files import read_regular, read_text, stamp_of
+from rosterd.system.files import decoded, read_regular, stamp_of
 
 QUIET_S = 0.1
 UNSEEN_QUIET_S = 1.0
@@ -282,10 +282,13 @@ class Unreadable(Exception):
 
 
 def read_or_reason(path: Path) -> str:
-    """Return the text of a file. Raises `Unreadable` with the reason."""
+    """Return the text of a template's file. Raises `Unreadable` with the reason.
+
+    HAProxy reads bytes, so those that are not UTF-8 reach it unchanged, as lone surrogates in between.
+    """
     try:
-        return read_text(path)
+        return decoded(read_regular(path), "surrogateescape")
     except OSError as error:
         raise Unreadable(f"cannot be read: {error.strerror}") from error
     except UnicodeDecodeError as error:
-        raise Unreadable(f"is not UTF-8 (byte {error.start})") from error
+        raise Unreadable("begins as UTF-16, but is damaged: save it as UTF-8") from error

@@ -115,7 +115,7 @@ def structure_digest(template: Template, trial: Trial) -> str:
         )
     digest, apart = blake2b(digest_size=8), read_contents(trial.empty, {}).backends.headings
     for text in trial.empty, trial.sampled:
-        digest.update(without_sections(text, apart).encode())
+        digest.update(without_sections(text, apart).encode("utf-8", "surrogateescape"))
     return digest.hexdigest()
 
 

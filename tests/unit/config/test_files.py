@@ -47,12 +47,12 @@ def test_settings_and_template_are_watched(sources: Sources) -> None:
 
 
 def test_broken_files_raise_errors_with_their_place(sources: Sources) -> None:
-    """Each error names the file, and the line or byte if there is one."""
+    """Each error names the file, and the line if there is one."""
     sources.template_file.write_text("global\n{% if %}\n", encoding="utf-8")
     with pytest.raises(TemplateError, match=f"^{sources.template_file}:2: "):
         compiled(sources.template())
-    sources.template_file.write_bytes(b"# \xe9\n")
-    with pytest.raises(TemplateError, match=rf"^{sources.template_file}: is not UTF-8 \(byte 2\); "):
+    sources.template_file.write_bytes(b"\xff\xfe#")
+    with pytest.raises(TemplateError, match=rf"^{sources.template_file}: begins as UTF-16, but is damaged"):
         sources.template()
     sources.template_file.unlink()
     with pytest.raises(
@@ -214,8 +214,8 @@ class TestIncludes:
         with pytest.raises(TemplateError, match=expected):
             compiled(sources.template())
         assert sources.template_file.parent / "a.j2" in sources.template_files().files
-        (sources.template_file.parent / "a.j2").write_bytes(b"\xff")
-        with pytest.raises(TemplateError, match=r":2: a\.j2 is not UTF-8 \(byte 0\)"):
+        (sources.template_file.parent / "a.j2").write_bytes(b"\xff\xfe#")
+        with pytest.raises(TemplateError, match=r":2: a\.j2 begins as UTF-16, but is damaged"):
             compiled(sources.template())
 
     def test_kept_template_has_its_included_files(self, sources: Sources, state_dir: Path) -> None:
