@@ -19,6 +19,8 @@ KEYRING = STATE / "keyring"
 """The gossip keys. The agent keeps the file up to date when they are changed."""
 TAGS = STATE / "serf-tags.json"
 """The node's tags. The agent keeps the file up to date too, and reads it at each start."""
+LEAVING = STATE / "leaving.json"
+"""While `rosterd-node leave` waits: the tags that it has set to `maint`, with their values if it fails."""
 ORDER = Path("/etc/systemd/system/rosterd-agent.service.d/stops-first.conf")
 
 VERSION_VARIABLE = "NODE_FILES_VERSION"

@@ -5,6 +5,7 @@ Rules:
 - A token is read from standard input or a file, never from the command line, which every user of the machine can read.
 - A join that fails leaves the machine as it was. The next join repairs a join that was killed.
 - The balancers decide whether the node is idle or back (verdicts.py).
+- A leave that fails ends as a drain, which `ready` ends. If it was killed, the next `ready` or `leave` completes that.
 
 Exit codes: 0 done, 1 not done, and why on standard error, 2 wrong usage.
 """
@@ -25,6 +26,7 @@ import subprocess
 import sys
 import time
 from dataclasses import asdict, replace
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -35,6 +37,7 @@ from haproxy.node.local_agent import AgentError, LocalAgent
 from haproxy.node.membership import (
     BALANCER,
     KEYRING,
+    LEAVING,
     ORDER,
     SETTINGS,
     STATE,
@@ -53,7 +56,7 @@ from haproxy.node.membership import (
 from haproxy.node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
 from haproxy.node.state_handler import SERVICE
 from haproxy.node.tags import TagError, parse_key, parse_tags, require_room
-from haproxy.node.verdicts import NO_BALANCER, NO_SERVICE, Verdict, has_no_service, not_back, not_idle, printable
+from haproxy.node.verdicts import NO_BALANCER, NO_SERVICE, OLDER, Verdict, has_no_service, not_back, not_idle, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -110,11 +113,12 @@ def leave(options: argparse.Namespace) -> None:
         _say("the agent has left; requests may still be in progress")
         return
     try:
-        members = _agent().members()
-        _agent().change_tags(leaving_tags(members, _agent().own(members)))
-        _wait_idle(options, None, options.timeout)
+        _take_out(options)
     except (NotDoneError, AgentError, TagError) as error:
-        raise NotDoneError(f"{error}\nthis node has not left: `rosterd-node leave --force` does not wait") from None
+        raise NotDoneError(
+            f"{error}\nthis node has not left: `rosterd-node ready` returns it to service, and "
+            "`rosterd-node leave --force` does not wait"
+        ) from None
     _tear_down()
     _say("the agent has left; the web server may be stopped")
 
@@ -151,6 +155,7 @@ def drain(options: argparse.Namespace) -> None:
     if options.service and has_no_service(_agent().verdicts(options.service)):
         raise NotDoneError(f"no balancer has this node in a service {options.service}: see `rosterd-node status`")
     agent, key = _agent(), _state_tag(options.service)
+    _end_maintenance_of_leave()
     if agent.own().state(key) != "maint":  # which an operator has set, and `ready` must not end
         agent.change_tags({key: "drain"})
     if not (within_s := _wait_s(options, default=0.0)):
@@ -163,6 +168,7 @@ def drain(options: argparse.Namespace) -> None:
 def ready(options: argparse.Namespace) -> None:
     """Return to service once a new health check has passed, and wait until the node is back."""
     agent, began, key = _agent(), time.monotonic(), _state_tag(options.service)
+    _end_maintenance_of_leave()
     own, within_s = agent.own(), _wait_s(options, default=WAIT_S)
     if options.service and own.state("state") != "ready":
         raise NotDoneError("the whole node is out of the traffic: run `rosterd-node ready` first")
@@ -346,7 +352,7 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
 
     if _wait(is_accepted, options.timeout):
         return True
-    known = {name: verdict for name, verdict in last.items() if not verdict.unknown}
+    known = {name: verdict for name, verdict in last.items() if not (verdict.unknown or verdict.is_older)}
     if not known:
         _say("\n".join([f"whether {node.name} is served is not known", *not_back(last, (), math.inf)]))
         return False
@@ -417,6 +423,44 @@ def _wait_s(options: argparse.Namespace, default: float) -> float:
     return default if options.wait is None else WAIT_S
 
 
+def _take_out(options: argparse.Namespace) -> None:
+    """Set the tags of a leaving node, and wait until it is idle."""
+    _end_maintenance_of_leave()
+    agent = _agent()
+    members = agent.members()
+    own = agent.own(members)
+    changes = leaving_tags(members, own)
+    ours = (key for key, state in changes.items() if state == "maint" != own.state(key))
+    way_back = {key: "drain" if key == "state" else own.tags.get(key) for key in ours}
+    try:
+        if way_back:
+            _write([File(LEAVING, json.dumps(way_back))])
+        agent.change_tags(changes)
+        _wait_idle(options, None, options.timeout)
+    except BaseException:
+        with contextlib.suppress(AgentError, TagError):  # the file stays for the next command
+            _end_maintenance_of_leave()
+        raise
+
+
+def _end_maintenance_of_leave() -> None:
+    """Take back the `maint` of a leave that has not ended. An operator's `maint` stays."""
+    try:
+        way_back = dict(json.loads(read_own(LEAVING)))
+    except (FileNotFoundError, ValueError, TypeError):
+        return
+    agent = _agent()
+    own = agent.own()
+    agent.change_tags({key: state for key, state in way_back.items() if own.state(key) == "maint"})
+    LEAVING.unlink()
+
+
+@cache
+def _warn_of_older(balancer: str) -> None:
+    """Warn once for each balancer."""
+    sys.stderr.write(f"warning: {balancer} {OLDER}\n")
+
+
 def _wait_idle(options: argparse.Namespace, service: str | None, within_s: float) -> None:
     problems = _ask_until(lambda verdicts, _: not_idle(verdicts, options.skip_balancer), service, within_s)
     _require_none(problems, "this node is drained, but not idle: keep the web server running")
@@ -449,6 +493,8 @@ def _ask_until(
             verdicts, problems = {}, [str(error)]
         else:
             problems = judge(verdicts, asked_at)
+        for name in (name for name, verdict in verdicts.items() if verdict.is_older):
+            _warn_of_older(name)
         if adds_slow_start:
             slow_start_s = max([slow_start_s, *(one.slow_start_s for one in verdicts.values() if one.accepts)])
         if not problems or time.monotonic() >= give_up_at + slow_start_s:

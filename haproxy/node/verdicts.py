@@ -19,7 +19,10 @@ MAX_SLOW_START_S = 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What one balancer says. A text is the reason why something does not hold, and empty if it does."""
+    """What one balancer says. A text is the reason why something does not hold, and empty if it does.
+
+    A balancer that `is_older` tells only `serves` and `sessions`; `not_idle` and `not_back` follow from these.
+    """
 
     unknown: str = ""
     serves: bool = False
@@ -30,6 +33,7 @@ class Verdict:
     checked_s: float = 0.0
     services: int = 0
     slow_start_s: float = 0.0
+    is_older: bool = False
 
     @property
     def accepts(self) -> bool:
@@ -39,12 +43,17 @@ class Verdict:
     def __str__(self) -> str:
         if self.unknown:
             return f"unknown, since {self.unknown}"
-        state = self.not_back or ("in service" if self.services else "has no service for this node")
+        state = self.not_back or ("in service" if self.services or self.is_older else "has no service for this node")
         return f"{state}; {self.sessions} in progress" if self.not_idle else f"{state}; idle"
 
 
 SILENT = Verdict("it does not respond: its rosterd is stopped or too old")
 LOST = Verdict("its Serf agent has failed, and its HAProxy may still send requests")
+OLDER = (
+    "runs rosterd 0.1.0, which reports neither new health checks nor idle connections to an old worker: "
+    "its response is used as it is; upgrade it"
+)
+NOT_SERVED = "does not serve this node"
 NO_BALANCER = "the agent knows no balancer: `journalctl -u rosterd-agent` says why"
 NO_SERVICE = "no balancer has a service in which this node is ready: see `match` in their settings"
 
@@ -71,7 +80,8 @@ def verdict_in(response: str) -> Verdict:
             reasons = printable(not_idle), printable(unhealthy), printable(not_back)
             return Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s)
         case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields:
-            return Verdict("it runs an older rosterd, which cannot tell", serves, sessions)
+            in_use = f"{sessions} in progress" if sessions else "still serves this node" if serves else ""
+            return Verdict("", serves, sessions, in_use, not_back="" if serves else NOT_SERVED, is_older=True)
         case _:
             return Verdict("its response is invalid")
 
@@ -83,11 +93,8 @@ def printable(text: str) -> str:
 
 def not_idle(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> list[str]:
     """Return why the node is not idle, by balancer; nothing if it is."""
-    problems = list(_unknown(verdicts, skipped))
-    for name, verdict in verdicts.items():
-        if verdict.not_idle or (verdict.unknown and (verdict.serves or verdict.sessions)):
-            problems.append(f"{name}: {verdict.not_idle or 'still uses this node'}")
-    return problems
+    in_use = (f"{name}: {verdict.not_idle}" for name, verdict in verdicts.items() if verdict.not_idle)
+    return [*_unknown(verdicts, skipped), *in_use]
 
 
 def not_back(
@@ -96,6 +103,8 @@ def not_back(
     """Return why the node is not back by checks of the last `elapsed_s`. While it is `drained`, only checks count."""
     problems = list(_unknown(verdicts, skipped))
     for name, verdict in verdicts.items():
+        if verdict.is_older and name in skipped:  # it may have no service for the node
+            continue
         if reason := verdict.unhealthy if drained else verdict.not_back:
             problems.append(f"{name}: {reason}")
         elif verdict.checked_s > elapsed_s:
@@ -105,7 +114,7 @@ def not_back(
 
 def has_no_service(verdicts: Mapping[str, Verdict]) -> bool:
     """Return True if no balancer has, or may have, a service for the node."""
-    return not any(verdict.unknown or verdict.services for verdict in verdicts.values())
+    return not any(verdict.unknown or verdict.is_older or verdict.services for verdict in verdicts.values())
 
 
 def _unknown(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> Iterator[str]:

@@ -45,9 +45,7 @@ def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, insta
             balancer.until(lambda each=balancer: each.daemon.get("/v1/balancers")["agree"], "both to agree")
             assert len(json.loads(balancer.succeed(release, "balancers", "--json"))["balancers"]) == 2
             mark = peer.daemon.mark()
-            # The old balancer cannot tell all that the new command asks.
-            skip = ("--skip-balancer", old.agent.name) if balancer is new else ()
-            balancer.succeed(release, "drain", nodes[0].name, "--wait", "30", "--timeout", "30", *skip)
+            balancer.succeed(release, "drain", nodes[0].name, "--wait", "30", "--timeout", "30")
             peer.until(lambda each=peer: not takes_traffic(each, nodes[0]), "the other balancer to drain the node")
             peer.daemon.wait_event("operator.acted", mark)
             balancer.succeed(release, "ready", nodes[0].name, "--timeout", "30")

@@ -81,3 +81,24 @@ def test_join_waits_for_slow_start(balancer: Balancer, machine: NodeMachine) -> 
     balancer.daemon.wait_event("config.candidate_loaded", mark)
     output = machine.join(balancer, "--timeout=8")
     assert ("slow start" in output, "web1 gets requests" in output) == (True, True), output
+
+
+def test_ready_undoes_a_leave_of_the_last_node_that_failed_or_was_killed(
+    balancer: Balancer, machine: NodeMachine
+) -> None:
+    assert balancer.daemon.end() == 0
+    assert "has not left" in machine.run("leave", "--timeout=1", code=1)
+    assert "state=drain" in machine.run("tag")
+    leaving = machine.start("leave")
+    assert "unknown" in leaving.stdout.readline()
+    leaving.kill()
+    leaving.communicate()
+    assert "state=maint" in machine.run("tag")
+    balancer.daemon.start()
+    machine.run("ready")
+    assert balancer.get()[0] == 200
+
+    machine.run("tag", "state=maint")
+    assert balancer.daemon.end() == 0
+    machine.run("leave", "--timeout=1", code=1)
+    assert "an operator has set state=maint" in machine.run("ready", code=1)

@@ -37,7 +37,7 @@ from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import ask_balancers, members, send_event
-from rosterd.serf.server_use_query import CLOSE, QUERY, Unknown, payload_for, use_in
+from rosterd.serf.server_use_query import CLOSE, QUERY, OlderUse, Response, Unknown, payload_for, use_in
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
 from rosterd.settings import SerfSettings, load
 
@@ -52,6 +52,11 @@ SETTLE_S = 10.0
 
 SILENT = Unknown("it does not respond: its rosterd is stopped or too old")
 LOST = Unknown("its Serf agent has failed, and its HAProxy may still send requests")
+NOT_SERVED = "does not serve it yet (if it has no service for this node: --skip-balancer)"
+OLDER = (
+    "runs rosterd 0.1.0, which reports neither new health checks nor idle connections to an old worker: "
+    "its response is used as it is; upgrade it"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +69,8 @@ class AgentAccess:
 
 ShowLine: TypeAlias = Callable[[str], None]
 
-_Judge: TypeAlias = Callable[[ServerUse | Unknown], str]
-"""Returns what is missing by the response of one balancer; empty if nothing is."""
+_Judge: TypeAlias = Callable[[ServerUse | OlderUse, bool], str]
+"""Returns what is missing by the response of one balancer, which may be skipped; empty if nothing is."""
 
 
 @dataclass(slots=True)
@@ -78,9 +83,10 @@ class Waiter:
     agent: AgentAccess
     show_line: ShowLine
     skipped: Collection[str] = ()
-    uses: dict[str, list[ServerUse | Unknown]] = field(default_factory=dict)
+    uses: dict[str, list[Response]] = field(default_factory=dict)
     """The last responses about each name."""
     _found: dict[str, Node] = field(default_factory=dict)
+    _warned: set[str] = field(default_factory=set)
 
     async def joined(self, names: Sequence[str], within_s: float) -> tuple[Node, ...]:
         """Wait until each name is that of one alive node, and return the nodes."""
@@ -98,11 +104,11 @@ class Waiter:
 
     async def known(self, names: Sequence[str]) -> None:
         """Wait until every balancer gives a verdict on the nodes, whichever it is."""
-        await self._until(partial(self._problems, names, lambda _: ""), SETTLE_S)
+        await self._until(partial(self._problems, names, lambda *_: ""), SETTLE_S)
 
     async def idle(self, names: Sequence[str], within_s: float, *, close: bool = False) -> None:
         """Wait until the nodes are idle; with `close`, close the connections that are left when the time is over."""
-        problems = partial(self._problems, names, _not_idle, may_be_gone=True)
+        problems = partial(self._problems, names, lambda use, _: use.not_idle, may_be_gone=True)
         try:
             await self._until(problems, within_s)
         except NodeInUse:
@@ -126,8 +132,8 @@ class Waiter:
         await self._until(problems, within_s)
 
     def has_service(self, name: str) -> bool:
-        """Return whether a balancer had a service for the node in the last responses, or a skipped one may have."""
-        return any(isinstance(use, Unknown) or use.services for use in self.uses[name])
+        """Return whether a balancer had a service for the node in the last responses, or may have and cannot tell."""
+        return any(not isinstance(use, ServerUse) or use.services for use in self.uses[name])
 
     async def _until(self, find_problems: Callable[[], Awaitable[list[str]]], within_s: float) -> None:
         clock = asyncio.get_running_loop().time
@@ -167,10 +173,9 @@ class Waiter:
                     problems.append(f"{name}: {error}")
                     continue
             node = self._found[name]
-            payload = payload_for(node.name, node.services)
-            responses = await ask_balancers(
-                self.agent.address, self.agent.auth_key, query, payload, alive, ANSWER_WITHIN_S
-            )
+            responses = await self._ask(query, node, alive)
+            if query == CLOSE and (silent := [each for each in alive if each not in responses]):  # as 0.1.0 is
+                responses = {**await self._ask(QUERY, node, silent), **responses}
             uses = self.uses[name] = [
                 use_in(responses[each.name]) if each.name in responses else SILENT if each.is_alive else LOST
                 for each in balancers
@@ -179,12 +184,21 @@ class Waiter:
                 problems.append(f"{node.path}: {missing}")
         return problems
 
-    def _missing(self, balancers: Sequence[Node], uses: Sequence[ServerUse | Unknown], judge: _Judge) -> Iterator[str]:
+    async def _ask(self, query: str, node: Node, balancers: Sequence[str]) -> Mapping[str, bytes]:
+        payload = payload_for(node.name, node.services)
+        return await ask_balancers(self.agent.address, self.agent.auth_key, query, payload, balancers, ANSWER_WITHIN_S)
+
+    def _missing(self, balancers: Sequence[Node], uses: Sequence[Response], judge: _Judge) -> Iterator[str]:
         for balancer, use in zip(balancers, uses, strict=True):
             name = balancer.node
-            if isinstance(use, Unknown) and name not in self.skipped and balancer.name not in self.skipped:
-                yield f"{name}: unknown, since {use.why} (to continue without it: --skip-balancer {name})"
-            elif missing := judge(use):
+            is_skipped = name in self.skipped or balancer.name in self.skipped
+            if isinstance(use, OlderUse) and name not in self._warned:
+                self._warned.add(name)
+                self.show_line(f"warning: {name} {OLDER}")
+            if isinstance(use, Unknown):
+                if not is_skipped:
+                    yield f"{name}: unknown, since {use.why} (to continue without it: --skip-balancer {name})"
+            elif missing := judge(use, is_skipped):
                 yield f"{name}: {missing}"
 
 
@@ -193,15 +207,9 @@ def _balancers(records: Sequence[MemberRecord]) -> tuple[Node, ...]:
     return (*(node for node in nodes_of(found) if node.is_alive), *nodes_of(lost_balancers(found)))
 
 
-def _not_idle(use: ServerUse | Unknown) -> str:
-    if isinstance(use, Unknown):
-        return "still uses it" if use.in_use else ""
-    return use.not_idle
-
-
-def _not_back(use: ServerUse | Unknown, *, elapsed_s: float, drained: bool) -> str:
-    if isinstance(use, Unknown):
-        return ""
+def _not_back(use: ServerUse | OlderUse, is_skipped: bool, /, *, elapsed_s: float, drained: bool) -> str:  # noqa: FBT001
+    if isinstance(use, OlderUse):
+        return "" if use.serves or drained or is_skipped else NOT_SERVED
     reason = use.unhealthy if drained else use.not_back
     return reason or ("waiting for a new health check" if use.checked_s > elapsed_s else "")
 

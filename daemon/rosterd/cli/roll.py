@@ -3,7 +3,8 @@
 For each node, or each few (`at_most`): drain, wait until it is idle, run the command, wait until it is healthy, end the
 drain, and wait until it is back. Rules:
 
-- Nothing is changed unless `_check` passes and no other roll has the nodes. That is all that a dry run does.
+- Nothing is changed unless `_check` passes and no other roll has the nodes. That is all that a dry run does;
+  without the daemon, it leaves out the checks that need one.
 - The first node that does not come back stops the roll. The nodes behind it are not touched.
 - Each service keeps at least `min_servers` good servers, and at least one: else the roll does not begin a node.
 - A node whose command or health check fails stays drained. Others that were out with it return.
@@ -29,7 +30,7 @@ from typing import Any
 
 from rosterd.api.node_states import refusals, too_few_left
 from rosterd.cli.nodes import INTERVAL_S, AgentAccess, Waiter, announce_act, status_and_members, waiter_for
-from rosterd.errors import NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
+from rosterd.errors import DaemonUnreachable, NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
 from rosterd.members.validation import parse_member, parse_status
 from rosterd.model import AdminState, Member, Status
 from rosterd.serf.node_names import Node
@@ -89,7 +90,11 @@ async def dry_run(
     nodes = tuple(await _nodes(roll, waiter.agent))
     show_nodes(nodes)
     await refuse_other_roll(waiter.agent.address, waiter.agent.auth_key, roll.match)
-    await _check(roll, nodes, waiter, read_state)
+    try:
+        await _check(roll, nodes, waiter, read_state)
+    except DaemonUnreachable as error:
+        waiter.show_line(f"warning: {error}")
+        waiter.show_line("warning: not checked: whether each service keeps enough servers, and each balancer responds")
 
 
 async def carry_out(roll: Roll, waiter: Waiter, read_state: ReadState) -> None:
@@ -140,17 +145,19 @@ async def _nodes(roll: Roll, agent: AgentAccess) -> Mapping[str, Member]:
 
 async def _check(roll: Roll, nodes: Sequence[str], waiter: Waiter, read_state: ReadState) -> None:
     """Raise a NodeError for what is known beforehand to stop the roll."""
+    for node in nodes:
+        if not shutil.which(program := roll.command[0].replace(PLACE, node)):
+            raise _refusal([node], [f"the command cannot be run: {program}: no such program"])
+    await waiter.joined(nodes, 0)
     status, table = await asyncio.to_thread(read_state)
     for done, group in roll.groups(nodes):
-        problems = too_few_left(status, table, group, done)
-        programs = {roll.command[0].replace(PLACE, node) for node in group}
-        problems += [
-            f"the command cannot be run: {each}: no such program" for each in programs if not shutil.which(each)
-        ]
-        if problems:
-            raise RollStopped("\n".join([*(f"{', '.join(group)}: {line}" for line in problems), "nothing was changed"]))
-    await waiter.joined(nodes, 0)
+        if problems := too_few_left(status, table, group, done):
+            raise _refusal(group, problems)
     await waiter.known(nodes[:1])
+
+
+def _refusal(group: Sequence[str], problems: Sequence[str]) -> RollStopped:
+    return RollStopped("\n".join([*(f"{', '.join(group)}: {line}" for line in problems), "nothing was changed"]))
 
 
 def _progress(why: str, done: Sequence[str], nodes: Sequence[str]) -> str:

@@ -19,8 +19,11 @@ node is out of the traffic. The response to both is a JSON object:
 
 A node is idle when every balancer responds with an empty `not_idle`. It is back when every balancer responds with an
 empty `not_back` and a `checked_s` below the time since the command, and some balancer has `services`. Anything else is
-unknown, which is neither: silence, `error`, a response without `not_idle` (an older release), and a balancer whose
-member has failed (`members.table.lost_balancers`). Queries can be lost, so ask again until a deadline.
+unknown, which is neither: silence, `error`, and a balancer whose member has failed (`members.table.lost_balancers`).
+Queries can be lost, so ask again until a deadline.
+
+Release 0.1.0 responds with `serves` and `sessions` alone, and ignores `rosterd-close`. There a node is idle if it has
+neither, and back if it serves.
 
 As in `balancer_query`, any member can send a response.
 """
@@ -31,7 +34,7 @@ import json
 import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from typing import Final
+from typing import Final, TypeAlias
 
 from rosterd.members.validation import NAME
 from rosterd.model.member import ServerUse
@@ -49,11 +52,24 @@ _NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\]')
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """A balancer without a verdict. `in_use` is true if an older release reports that the node serves or is busy."""
+    """A balancer without a verdict."""
 
     why: str
-    in_use: bool = False
 
+
+@dataclass(frozen=True, slots=True)
+class OlderUse:
+    """The response of release 0.1.0."""
+
+    serves: bool
+    sessions: int
+
+    @property
+    def not_idle(self) -> str:
+        return f"{self.sessions} in progress" if self.sessions else "still serves it" if self.serves else ""
+
+
+Response: TypeAlias = ServerUse | OlderUse | Unknown
 
 INVALID: Final = Unknown("its response is invalid")
 
@@ -85,7 +101,7 @@ def refusal_of(reason: str) -> bytes:
     return json.dumps({"error": _plain(reason)}).encode()
 
 
-def use_in(payload: bytes) -> ServerUse | Unknown:
+def use_in(payload: bytes) -> Response:
     """Parse a response. Fields that a later release has added are ignored."""
     try:
         response = json.loads(payload)
@@ -107,7 +123,7 @@ def use_in(payload: bytes) -> ServerUse | Unknown:
             reasons = _plain(not_idle), _plain(unhealthy), _plain(not_back)
             return ServerUse(serves, sessions, *reasons, checked_s, services, slow_start_s)
         case {"serves": bool(serves), "sessions": int(sessions)} if sessions >= 0 and "not_idle" not in response:
-            return Unknown("it runs an older rosterd, which cannot tell", in_use=serves or sessions > 0)
+            return OlderUse(serves, sessions)
         case _:
             return INVALID
 

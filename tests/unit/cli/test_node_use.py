@@ -60,13 +60,25 @@ async def test_failed_balancer_counts_until_its_agent_has_restarted(serf: FakeAg
     await waiter(serf).idle(["web1"], 0)
 
 
-async def test_older_balancer_is_unknown_and_its_requests_count_even_if_it_is_skipped(serf: FakeAgent) -> None:
+async def test_response_of_an_older_balancer_is_used_with_one_warning(serf: FakeAgent) -> None:
+    lines: list[str] = []
+    warning = Waiter(AgentAccess(serf.rpc_address, None), lines.append)
     add_balancer(serf, "lb1", b'{"serves": false, "sessions": 0}')
-    with pytest.raises(NodeInUse, match=r"older rosterd.*--skip-balancer lb1"):
-        await waiter(serf).idle(["web1"], 0)
-    await waiter(serf, "lb1").idle(["web1"], 0)
+    await warning.idle(["web1"], 0)
+    await warning.back(["web1"], 0, 0, drained=True)
+    with pytest.raises(NodeInUse, match="lb1: does not serve it"):
+        await warning.back(["web1"], 0, 0)
+    add_balancer(serf, "lb1", b'{"serves": true, "sessions": 0}')
+    await warning.back(["web1"], 0, 0)
+    with pytest.raises(NodeInUse, match="lb1: still serves it"):
+        await warning.idle(["web1"], 0)
+    assert [line.split()[:2] for line in lines] == [["warning:", "lb1"]]
+
+
+async def test_skipped_older_balancer_counts_only_with_its_requests(serf: FakeAgent) -> None:
     add_balancer(serf, "lb1", b'{"serves": false, "sessions": 1}')
-    with pytest.raises(NodeInUse, match="lb1: still uses it"):
+    await waiter(serf, "lb1").back(["web1"], 0, 0)
+    with pytest.raises(NodeInUse, match="lb1: 1 in progress"):
         await waiter(serf, "lb1").idle(["web1"], 0)
 
 

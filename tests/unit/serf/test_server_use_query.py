@@ -7,7 +7,16 @@ import pytest
 from rosterd.cli.nodes import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidPayload, rest_s
-from rosterd.serf.server_use_query import INVALID, Unknown, answer_of, asked_in, payload_for, refusal_of, use_in
+from rosterd.serf.server_use_query import (
+    INVALID,
+    OlderUse,
+    Unknown,
+    answer_of,
+    asked_in,
+    payload_for,
+    refusal_of,
+    use_in,
+)
 
 
 @pytest.mark.parametrize("services", [(), ("shop",), ("shop", "cache")])
@@ -38,9 +47,10 @@ def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
 
 
 @pytest.mark.parametrize(("serves", "sessions", "in_use"), [(False, 0, False), (True, 0, True), (False, 1, True)])
-def test_answer_of_an_older_release_is_unknown(*, serves: bool, sessions: int, in_use: bool) -> None:
+def test_answer_of_an_older_release_tells_the_use(*, serves: bool, sessions: int, in_use: bool) -> None:
     answer = json.dumps({"serves": serves, "sessions": sessions}).encode()
-    assert use_in(answer) == Unknown("it runs an older rosterd, which cannot tell", in_use)
+    assert use_in(answer) == OlderUse(serves, sessions)
+    assert bool(use_in(answer).not_idle) == in_use
 
 
 @pytest.mark.parametrize(
