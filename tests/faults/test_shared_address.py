@@ -14,7 +14,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -293,26 +293,18 @@ def test_handover_fails_no_request_and_without_another_balancer_changes_nothing(
     (before.root / HANDOVER).unlink()
 
 
-@pytest.mark.parametrize("is_unicast", [False, True], ids=["multicast", "unicast"])
-def test_handover_of_two_addresses_fails_no_request(pair: Pair, *, is_unicast: bool) -> None:
-    """The clients use the second address, which an operator has added to the file."""
-    second = replace(pair, address=pair.network.new_address())
+@contextmanager
+def edited(pair: Pair, edits: Callable[[Half], Mapping[str, str]]) -> Iterator[None]:
+    """Run keepalived with an operator's edits meanwhile; `edits` gets the other balancer."""
     originals = [(half.root / CONFIGURATION).read_bytes() for half in pair.halves]
     for half in pair.halves:
         half.close()
         (half.root / HANDOVER).unlink(missing_ok=True)
     try:
         for half, peer in zip(pair.halves, reversed(pair.halves), strict=True):
-            half.edit({"        $ADDRESS\n": f"        $ADDRESS\n        {second.address}/24 dev {SHARED}\n"})
-            if is_unicast:
-                half.edit({"    priority 250\n": f"    priority 250\n    unicast_peer {{\n{peer.own_address}\n}}\n"})
+            half.edit(edits(peer))
             half.start()
-        before = settled_holder(second)
-        with second.clients(f"handover of two addresses, unicast {is_unicast}", **PATIENT) as sent:
-            done = hand_over(before, before.balancer.daemon.settings_file)
-            assert done.returncode == 0, done.stderr
-            assert pair.holders() == second.holders() == [half for half in pair.halves if half is not before]
-        assert failures(sent.samples, 0.0, float("inf")) == ()
+        yield
     finally:
         for half, original in zip(pair.halves, originals, strict=True):
             half.close()
@@ -322,7 +314,43 @@ def test_handover_of_two_addresses_fails_no_request(pair: Pair, *, is_unicast: b
             half.start()
 
 
-def test_ipv6_address_is_handed_over(tmp_path: Path) -> None:
+@pytest.mark.parametrize("lines", ["", "unicast_peer {\nPEER\n}"], ids=["multicast", "unicast"])
+def test_handover_of_two_addresses_fails_no_request(pair: Pair, lines: str) -> None:
+    """The clients use the second address, which an operator has added to the file."""
+    second = replace(pair, address=pair.network.new_address())
+
+    def edits(peer: Half) -> dict[str, str]:
+        return {
+            "        $ADDRESS\n": f"        $ADDRESS\n        {second.address}/24 dev {SHARED}\n",
+            "    priority 250\n": f"    priority 250\n{lines.replace('PEER', peer.own_address)}\n",
+        }
+
+    with edited(pair, edits):
+        before = settled_holder(second)
+        with second.clients(f"handover of two addresses, unicast {bool(lines)}", **PATIENT) as sent:
+            done = hand_over(before, before.balancer.daemon.settings_file)
+            assert done.returncode == 0, done.stderr
+            assert pair.holders() == second.holders() == [half for half in pair.halves if half is not before]
+        assert failures(sent.samples, 0.0, float("inf")) == ()
+
+
+def test_handover_with_nopreempt_fails_no_request_and_needs_a_balancer_that_stays(pair: Pair) -> None:
+    with edited(pair, lambda _: {"    priority 250\n": "    priority 250\n    nopreempt\n"}):
+        first = settled_holder(pair)
+        (second,) = (half for half in pair.halves if half is not first)
+        with pair.clients("handovers with nopreempt", **PATIENT) as sent:
+            done = hand_over(first, first.balancer.daemon.settings_file)
+            assert (done.returncode, pair.holders()) == (0, [second]), done.stderr
+            assert "in a handover itself" in hand_over(second, second.balancer.daemon.settings_file).stderr
+            assert pair.holders() == [first]
+            second.close()
+            assert "no other balancer takes" in hand_over(first, first.balancer.daemon.settings_file).stderr
+            assert pair.holder() is first
+        assert failures(sent.samples, 0.0, float("inf")) == ()
+
+
+@pytest.mark.parametrize("line", ["", "preempt_delay 300"])
+def test_ipv6_address_is_handed_over(tmp_path: Path, line: str) -> None:
     """There is no balancer, and the checks of keepalived always succeed."""
     require_programs()
     settings_file = tmp_path / "rosterd.toml"
@@ -335,6 +363,7 @@ def test_ipv6_address_is_handed_over(tmp_path: Path) -> None:
             network.connect(island)
             router = Router(island=island, root=tmp_path / name)
             router.write(shared, settings_file, "/bin/true")
+            router.edit({"    priority 250\n": f"    priority 250\n{line}\n"})
             stack.callback(router.close)
             router.start()
             routers.append(router)

@@ -12,6 +12,9 @@ Moving the address resets every open connection, so a handover ends the connecti
    advertisements, and takes the address after three intervals without a valid one. Without another balancer, the
    address stays.
 
+With `nopreempt` or `preempt_delay` nobody takes over from a lower priority. Step 3 then begins with a value in the file
+that is a fault for keepalived: it gives the address up, and takes it again if no other balancer does.
+
 A handover that is interrupted before that leaves the address where it was.
 """
 
@@ -25,7 +28,7 @@ import shutil
 import signal
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
@@ -39,6 +42,7 @@ from rosterd.errors import ProxyUnreachable, SetupRefused
 from rosterd.model import Address
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import Settings, bind_endpoints, load, split_host_port
+from rosterd.system import vrrp
 from rosterd.system.network import new_connections_held, open_connections, read_addresses
 
 ROOT: Final = Path("/")
@@ -58,10 +62,14 @@ class SharedAddress:
 
 @dataclass(frozen=True, slots=True)
 class VirtualRouter:
-    """The addresses that a handover moves, and the interval of keepalived's advertisements."""
+    """The addresses that a handover moves, and the interval of keepalived's advertisements.
+
+    `resigning` has the id and the priority of each instance that a lower priority does not move.
+    """
 
     addresses: tuple[Address, ...]
     interval_s: float
+    resigning: Mapping[int, int]
 
     def __str__(self) -> str:
         return " and ".join(map(str, self.addresses))
@@ -71,7 +79,7 @@ def virtual_router(text: str) -> VirtualRouter:
     """Read the instances that track the handover file from keepalived's configuration.
 
     Raises:
-        SetupRefused: there is none, or a lower priority would not move its addresses.
+        SetupRefused: there is none, or its values are not in this file.
     """
     text = re.sub(r"(?m)(^|[ \t])[#!].*$", "", text)
     values = dict(re.findall(r"(?m)^\s*\$(\w+)=(.*)$", text))
@@ -79,27 +87,31 @@ def virtual_router(text: str) -> VirtualRouter:
     instances = re.split(r"\bvrrp_instance\b", text)[1:]
     if not instances:
         raise SetupRefused("this machine shares no address with other balancers: `rosterd init --vip` sets one up")
-    tracking = "".join(one for one in instances if re.search(r"\btrack_file\s*\{[^}]*\bhandover\b", one))
-    if not tracking:
+    instances = [one for one in instances if re.search(r"\btrack_file\s*\{[^}]*\bhandover\b", one)]
+    if not (tracking := "".join(instances)):
         raise SetupRefused(
             f"no vrrp_instance of /{CONFIGURATION} tracks the file `handover`: copy both `track_file` blocks from "
             f"/{PACKAGED}, and run `systemctl reload keepalived`"
-        )
-    if found := re.search(r"\b(nopreempt|preempt_delay)\b", tracking):
-        raise SetupRefused(
-            f"with `{found[1]}` in /{CONFIGURATION}, no balancer takes over from one with a lower priority: remove the "
-            "line on all balancers, and run `systemctl reload keepalived`. With equal priorities, a balancer that "
-            "returns does not take the address back"
         )
     blocks = re.findall(r"\bvirtual_ipaddress(?:_excluded)?\s*\{([^}]*)\}", tracking)
     try:
         addresses = [ip_interface(word).ip for word in re.findall(r"(?m)^\s*(\S+)", "\n".join(blocks))]
         interval_s = max(map(float, re.findall(r"\badvert_int\s+(\S+)", tracking)), default=1.0)
+        resigning = {
+            int(_value("virtual_router_id", one, "")): int(_value("priority", one, "100"))
+            for one in instances
+            if re.search(r"\b(nopreempt|preempt_delay)\b", one)
+        }
     except ValueError as error:
-        raise SetupRefused(f"/{CONFIGURATION}: {error}; write addresses and `advert_int` out in this file") from None
+        raise SetupRefused(f"/{CONFIGURATION}: {error}; write addresses and numbers out in this file") from None
     if not addresses:
         raise SetupRefused(f"/{CONFIGURATION} has no `virtual_ipaddress`: copy the block from /{PACKAGED}")
-    return VirtualRouter(tuple(dict.fromkeys(addresses)), interval_s)
+    return VirtualRouter(tuple(dict.fromkeys(addresses)), interval_s, resigning)
+
+
+def _value(keyword: str, instance: str, default: str) -> str:
+    found = re.search(rf"(?m)^\s*{keyword}\s+(\S+)", instance)
+    return found[1] if found else default
 
 
 def shared_address(text: str, interface: str | None) -> SharedAddress:
@@ -182,6 +194,13 @@ def _admin_endpoint(settings: Settings) -> str:
 HANDOVER: Final = "run/rosterd-handover"
 """The file that keepalived watches. It is gone after a boot."""
 
+LOWERED: Final = 1
+FAULT: Final = 254
+"""Values in that file. keepalived multiplies them by the weight, and a product below -253 is a fault."""
+
+LOWERED_BY: Final = 200
+"""The weight in keepalived.conf."""
+
 CLOSING: Final = "experimental-mode on; set var proc.handover int({})"
 """Has HAProxy close each connection after its response (haproxy.cfg.j2). A reload resets it."""
 
@@ -191,6 +210,9 @@ LAST_REQUESTS_S: Final = 2.0
 EARLIEST_MOVE: Final = 2
 LATEST_MOVE: Final = 4
 """The address moves this many advertisement intervals after the priority was lowered (RFC 5798, section 6.1)."""
+
+REACTS_WITHIN_S: Final = 0.5
+"""How long keepalived may take to act on the file."""
 
 MOVED_WITHIN_S: Final = 10.0
 POLL_S: Final = 0.02
@@ -208,7 +230,7 @@ def hand_over(settings_file: Path | None, root: Path = ROOT) -> int:
     shared = virtual_router(_configuration(root))
     _end_in_order()
     if not _has_any(shared):
-        _lower_priority(root)
+        _tell_keepalived(root, LOWERED)
     else:
         with _connections_closing(proxy.runtime_socket), undone_if_stopped(root):
             time.sleep(proxy.keep_alive_timeout_s)
@@ -250,8 +272,8 @@ def _end_in_order() -> None:
             signal.signal(number, signal.default_int_handler)
 
 
-def _lower_priority(root: Path) -> None:
-    (root / HANDOVER).write_text("1\n", encoding="ascii")
+def _tell_keepalived(root: Path, value: int) -> None:
+    (root / HANDOVER).write_text(f"{value}\n", encoding="ascii")
 
 
 @contextmanager
@@ -278,18 +300,42 @@ def _move(shared: VirtualRouter, root: Path) -> None:
         return False
 
     held_s = LATEST_MOVE * shared.interval_s
-    with _connections_held(shared.addresses, LAST_REQUESTS_S + held_s):
-        # Requests also have the time until the earliest move, which shortens the wait of new connections.
-        _wait(connections.are_closed, LAST_REQUESTS_S - EARLIEST_MOVE * shared.interval_s)
-        _lower_priority(root)
+    with _connections_held(shared.addresses, LAST_REQUESTS_S + held_s * (2 if shared.resigning else 1)):
+        if shared.resigning:
+            _wait(connections.are_closed, LAST_REQUESTS_S)
+            _resign(shared, root)
+        else:
+            # Requests also have the time until the earliest move, which shortens the wait of new connections.
+            _wait(connections.are_closed, LAST_REQUESTS_S - EARLIEST_MOVE * shared.interval_s)
+        _tell_keepalived(root, LOWERED)
         _wait(has_moved, held_s)
     if not _wait(has_moved, MOVED_WITHIN_S):
         raise SetupRefused(
             f"no other balancer takes {shared}, and this one keeps it: check that keepalived runs on another one, that "
-            "it is not in a handover itself, and that its configuration has no `nopreempt` or `preempt_delay`"
+            "it is not in a handover itself, and that `nopreempt` or `preempt_delay` is in this machine's "
+            "configuration too if that one has it"
         )
     if connections.open:
         click.echo(f"connections that were still open, and are reset: {connections.open}")
+
+
+def _resign(shared: VirtualRouter, root: Path) -> None:
+    """Have keepalived give the addresses up, and wait until another balancer advertises them."""
+    with vrrp.advertisements() as sockets:
+        _tell_keepalived(root, FAULT)
+        # A balancer answers within one interval (RFC 5798, section 6.4.2).
+        priorities = vrrp.holders(sockets, shared.resigning, EARLIEST_MOVE * shared.interval_s + REACTS_WITHIN_S)
+    if len(priorities) < len(shared.resigning):
+        end_handover(root)
+        _wait(lambda: _has_any(shared), LATEST_MOVE * shared.interval_s + REACTS_WITHIN_S)
+        raise SetupRefused(
+            f"no other balancer takes {shared}, and this one keeps it: check that keepalived runs on another one"
+        )
+    if any(priorities[each] <= max(1, own - LOWERED_BY) for each, own in shared.resigning.items()):
+        raise SetupRefused(
+            f"{shared} has moved to a balancer that is in a handover itself: do not stop this machine before "
+            "`rosterd handover --end` has run there"
+        )
 
 
 class _Connections:

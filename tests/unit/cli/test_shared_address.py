@@ -87,19 +87,23 @@ def test_handover_reads_addresses_and_interval_that_the_operator_has_edited() ->
     text += "vrrp_instance other {\n nopreempt\n virtual_ipaddress {\n 10.9.9.9\n }\n}\n"
     router = virtual_router(text)
     assert (str(router), router.interval_s) == ("10.0.0.200 and 10.0.0.201 and fd00::1", 1.0)
+    assert router.resigning == {}
+
+
+@pytest.mark.parametrize("line", ["nopreempt", "preempt_delay 30"])
+def test_instance_that_nobody_preempts_resigns(line: str) -> None:
+    assert virtual_router(PACKAGED.replace("priority 250", f"priority 240\n{line}")).resigning == {10: 240}
 
 
 @pytest.mark.parametrize(
     ("old", "new", "remedy"),
     [
         (PACKAGED, "", "rosterd init --vip"),
-        ("priority 250", "priority 250\nnopreempt", "with `nopreempt`"),
-        ("priority 250", "priority 250\npreempt_delay 30", "with `preempt_delay`"),
         ("        handover\n", "", "copy both `track_file` blocks"),
         ("        $ADDRESS\n", "include more.conf\n", "write addresses"),
         ("        $ADDRESS\n", "", "no `virtual_ipaddress`"),
     ],
-    ids=range(6),
+    ids=range(4),
 )
 def test_configuration_that_cannot_hand_over_is_refused_with_a_remedy(old: str, new: str, remedy: str) -> None:
     with pytest.raises(SetupRefused, match=remedy):
