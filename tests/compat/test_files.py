@@ -114,6 +114,7 @@ def test_package_restarts_the_daemon_only_with_a_valid_configuration(tmp_path, i
         rosterd = f'{variables} {sys.executable} -m rosterd --settings {balancer.daemon.settings_file} "$@"'
     programs = {
         "py3compile": ":",
+        "package-files": ":",
         "systemctl": f'[ "$1" = is-active ] && echo active || echo "$@" > {tmp_path}/restarted',
         "setpriv": 'while [ "$1" != --init-groups ]; do shift; done; shift; "$@"',
         "rosterd": rosterd,
@@ -124,6 +125,7 @@ def test_package_restarts_the_daemon_only_with_a_valid_configuration(tmp_path, i
         (tmp_path / "bin" / name).chmod(0o755)
     script = (TREE / "debian" / "rosterd.postinst").read_text()
     script = script.replace("/run/systemd/system", str(tmp_path)).replace("PATH=", f"PATH={tmp_path}/bin:")
+    script = script.replace("/usr/share/rosterd/", "")
     done = subprocess.run(
         ["sh", "-c", script, "postinst", "configure", "0.1.0"],
         env=os.environ | {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"},

@@ -124,7 +124,8 @@ class Cluster:
         for package in packages:
             shutil.copy(package, machine.root / "srv")
         machine.apt("update")
-        return machine.apt("install --no-install-recommends " + " ".join(f"/srv/{one.name}" for one in packages))
+        files = " ".join(f"/srv/{one.name}" for one in packages)
+        return machine.apt(f"install --no-install-recommends --allow-downgrades {files}")
 
     def web_node(self, name: str) -> Machine:
         """Boot a machine with a web server, and install the package for nodes."""
