@@ -23,7 +23,7 @@ TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD = "0660f2d", "ed62265e", "3ddf5945"
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
-"""To add a release, record its interface."""
+"""To add a release, record its interface (interface.py) and its exit codes (everyday.py)."""
 
 RUNTIME_PORT = 9999
 WITHIN_S = 300
@@ -102,8 +102,8 @@ class AnyDaemon(Daemon):
 class ShippedBalancer(Balancer):
     """A balancer with a release's settings and template, byte for byte; variables move it into the test's directory."""
 
-    def __init__(self, directory, release):
-        super().__init__(directory)
+    def __init__(self, directory, release, encrypt_key=None):
+        super().__init__(directory, encrypt_key=encrypt_key)
         self.nodes = []
         shipped = release.tree / "haproxy"
         self.daemon = AnyDaemon(directory, self.daemon.admin, program=release.program)
@@ -153,14 +153,16 @@ class ShippedBalancer(Balancer):
         with socket.socket() as connection:
             return connection.connect_ex((self.address, port)) == 0
 
-    def add_node(self, release):
+    def add_node(self, release, name=""):
         """Start a web node with the handler of a release."""
         server = WebServer.start(free_address())
         handler = f"{sys.executable} {release.handler} --rpc-addr={server.address}:{RPC_PORT}"
         agent = SerfAgent(
             server.address,
             Path(tempfile.mkdtemp(prefix="web-", dir=self.directory)),
+            name=name,
             tags={"role": "backend", "port": str(server.port)},
+            encrypt_key=self.encrypt_key,
             join=(self.agent.gossip,),
             settings={"event_handlers": [f"query:rosterd-state={handler}"]},
         )
