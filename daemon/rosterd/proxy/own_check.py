@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import time
+from functools import lru_cache
 from typing import Final
 
 from rosterd.model import Server
@@ -34,7 +36,8 @@ async def _passes_by(tls: ServerTlsSettings | None, server: Server, service: Ser
     check = service.check
     try:
         async with asyncio.timeout(check.timeout_s):
-            context = await asyncio.to_thread(_context, tls, service.protocol) if tls else None
+            minute = int(time.monotonic() // 60)
+            context = await asyncio.to_thread(_context, tls, service.protocol, minute) if tls else None
             async with asyncio.timeout(CONNECT_WITHIN_S):
                 reader, writer = await asyncio.open_connection(
                     str(server.address), check.port or server.port, ssl=context, server_hostname=tls and tls.name
@@ -47,7 +50,9 @@ async def _passes_by(tls: ServerTlsSettings | None, server: Server, service: Ser
         return False
 
 
-def _context(tls: ServerTlsSettings, protocol: str) -> ssl.SSLContext:
+@lru_cache(maxsize=32)
+def _context(tls: ServerTlsSettings, protocol: str, _minute: int) -> ssl.SSLContext:
+    """Reading the system's CAs is slow, so a context is kept; for a minute, since its files may be renewed."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = tls.verify and bool(tls.name)
     if not tls.verify:

@@ -1,0 +1,60 @@
+"""supervisord stops HAProxy without a kill, however long `hard-stop-after` is."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from configparser import RawConfigParser
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+from tests.faults.test_haproxy_log_reader import HOME, NODE, STANDALONE, command_in
+from tests.support.balancer import throughout, until
+from tests.support.haproxy_process import HAProxyProcess
+from tests.support.long_server import LongRequest, LongServer
+from tests.support.loopback import free_address
+
+
+@pytest.mark.parametrize("file", [NODE, STANDALONE])
+def test_open_websocket_delays_the_stop_until_the_timer_ends_it(tmp_path: Path, file: str) -> None:
+    shipped, haproxy = RawConfigParser(delimiters=("=",), comment_prefixes=(";",)), HAProxyProcess(tmp_path)
+    shipped.read(HOME / file, encoding="utf-8")
+    program = shipped["program:haproxy"]
+    shell, command = shlex.split(program["command"])[:4], command_in(file, haproxy)
+    (timer_s,) = re.findall(r"timeout (\d+)", shell[2])
+    assert int(timer_s) < int(program["stopwaitsecs"])
+    words = command if command[:4] == shell else [*shell, *command]
+    stop = "".join(f"{key}={value}\n" for key, value in program.items() if key.startswith(("stop", "kill")))
+    log, own = tmp_path / "supervisord.log", tmp_path / "supervisord.conf"
+    own.write_text(
+        f"[supervisord]\nnodaemon=true\nlogfile={log}\npidfile={tmp_path}/pid\nchildlogdir={tmp_path}\n"
+        f"[program:haproxy]\ndirectory={HOME}\n{stop}"
+        f"command={shlex.join(words).replace(f'timeout {timer_s}', 'timeout 3')}\n",
+        encoding="utf-8",
+    )
+
+    def websocket() -> LongRequest | None:
+        with suppress(OSError):
+            return LongRequest.websocket(haproxy.address, haproxy.port, "any")
+        return None
+
+    with ExitStack() as stack:
+        web = LongServer.start(free_address())
+        stack.callback(web.kill)
+        text = haproxy.text("s", f"    server web {web.address}:{web.port}")
+        haproxy.config.write_text(f"{text}global\n    hard-stop-after 1h\n", encoding="utf-8")
+        supervisor = (sys.executable, "-m", "supervisor.supervisord", "-c", str(own))
+        process = stack.enter_context(subprocess.Popen(supervisor, stdout=subprocess.DEVNULL))
+        stack.callback(process.terminate)
+        connection = stack.enter_context(until(websocket, "HAProxy", 30))
+        throughout(connection.is_open, 4, "the WebSocket, since the timer has not begun")
+        process.terminate()
+        throughout(connection.is_open, 2, "the WebSocket during the graceful stop")
+        until(lambda: not connection.is_open(), "the end of the WebSocket", 20)
+        process.wait(20)
+    assert "stopped: haproxy" in log.read_text(encoding="utf-8")
+    assert "SIGKILL" not in log.read_text(encoding="utf-8")
