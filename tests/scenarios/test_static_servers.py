@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -72,7 +73,7 @@ def test_sticky_name_keeps_the_cookies_of_a_renamed_service(tmp_path: Path, webs
 
 def test_names_follow_dns_and_keep_their_last_address(tmp_path: Path, webs: list[WebServer]) -> None:
     first, second, listed, searched = (web.address for web in webs)
-    names = {"app": "app.corp.test", "late": "late.corp.test", "listed": "listed.corp.test", "short": "short"}
+    names = {"app": "app.corp.test", "late": "late.corp.test", "listed": "listed.corp.test", "short": "db.prod"}
     services = [
         {"name": name, "hosts": [name], "static_servers": [f"{host}:{webs[0].port}"]} for name, host in names.items()
     ]
@@ -84,19 +85,20 @@ def test_names_follow_dns_and_keep_their_last_address(tmp_path: Path, webs: list
         def late() -> Json:
             return dict(made.daemon.status()["services"][1]["template_servers"][0])
 
-        dns.addresses = {"app.corp.test": first, "listed.corp.test": first, "short.corp.test": searched}
-        made.daemon.prefix = dns.prefix
+        dns.addresses = {"app.corp.test": first, "listed.corp.test": first, "db.prod.corp.test": searched}
+        made.daemon.prefix, port = dns.prefix, made.haproxy.port
         made.haproxy = HAProxyProcess(tmp_path, prefix=dns.prefix)
-        made.settings["proxy"]["http_bind"] = f"{made.address}:{made.haproxy.port}"
-        made.write_settings()
+        made.haproxy.address, made.haproxy.port = made.address, port
         made.start()
         assert answering() == [first, None, listed, searched]
+        followed = re.findall(r"server (\S+):.* resolvers ", made.haproxy.config.read_text(encoding="utf-8"))
+        assert followed == ["app.corp.test", "late.corp.test"]
         assert (late()["state"], late()["up"]) == ("ready", False)
         assert "does not resolve" in made.daemon.command("status").stdout
 
         dns.addresses |= {"app.corp.test": second, "late.corp.test": first}
         made.until(lambda: answering() == [second, first, listed, searched], "the new addresses", 20)
-        dns.addresses["short.corp.test"] = second
+        dns.addresses["db.prod.corp.test"] = second
         edit(made, {"proxy": {"client_timeout_s": 61}})
         expected = [second, first, listed, second]
         assert answering() == expected

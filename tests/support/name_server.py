@@ -26,7 +26,6 @@ class NameServer:
             pytest.skip("needs root to listen on port 53, and for a mount namespace")
         self.addresses: dict[str, str] = {}
         self.is_silent = False
-        self.questions = 0
         address = free_address()
         self._socket = socket.socket(type=socket.SOCK_DGRAM)
         self._socket.bind((address, 53))
@@ -51,7 +50,6 @@ class NameServer:
         while not self._ends.is_set():
             with suppress(OSError):
                 query, client = self._socket.recvfrom(4096)
-                self.questions += 1
                 if not self.is_silent:
                     self._socket.sendto(self._response(query), client)
 

@@ -29,7 +29,7 @@ from rosterd.proxy.config_text.parser import frame_digest, read_contents, with_f
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
 from rosterd.settings.servers import static_host
-from rosterd.system.resolver import dns_names
+from rosterd.system.resolver import followed_names
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
@@ -148,7 +148,7 @@ def trial_of(settings: Settings) -> tuple[Variables, ...]:
 
 def _dns_servers(services: Iterable[ServiceSettings]) -> tuple[str, ...]:
     hosts = {each: host for service in services for each in service.static_servers if (host := static_host(each))}
-    followed = dns_names(hosts.values())
+    followed = followed_names(hosts.values())
     return tuple(sorted(endpoint for endpoint, host in hosts.items() if host in followed))
 
 

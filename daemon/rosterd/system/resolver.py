@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
+import threading
+import time
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +14,11 @@ from pathlib import Path
 HOSTS, RESOLV_CONF = Path("/etc/hosts"), Path("/etc/resolv.conf")
 
 _NOT_DNS = (".localhost", ".local")
+
+PROBE_WITHIN_S = 1.0
+
+_is_partial: dict[str, bool] = {}
+"""Each name is probed once, so that an outage of DNS changes no configuration."""
 
 
 def dns_names(names: Collection[str], hosts: Path = HOSTS, resolv_conf: Path = RESOLV_CONF) -> frozenset[str]:
@@ -22,13 +29,10 @@ def dns_names(names: Collection[str], hosts: Path = HOSTS, resolv_conf: Path = R
     if not names:
         return frozenset()
     lines = _words(resolv_conf)
-    keywords = {words[0] for words in lines}
-    if "nameserver" not in keywords:
+    if not any(words[0] == "nameserver" for words in lines):
         return frozenset()
     options = " ".join(word for words in lines if words[0] == "options" for word in words)
-    # Without a search list, the domain of the machine's own name is searched.
-    is_searched = bool(keywords & {"search", "domain"}) or "." in socket.gethostname()
-    min_dots = int(["1", *re.findall(r"ndots:([0-9]{1,2})", options)][-1]) if is_searched else 0
+    min_dots = int(["1", *re.findall(r"ndots:([0-9]{1,2})", options)][-1]) if _has_search_list(lines) else 0
     listed = {name for words in _words(hosts) for name in words[1:]}
     return frozenset(
         name
@@ -36,6 +40,36 @@ def dns_names(names: Collection[str], hosts: Path = HOSTS, resolv_conf: Path = R
         if name not in listed and not f".{name}".endswith(_NOT_DNS)
         if name.endswith(".") or name.count(".") >= min_dots
     )
+
+
+def followed_names(names: Collection[str]) -> frozenset[str]:
+    """Return the `dns_names`, without those that turn out to resolve only with a search domain, as `db.prod` may."""
+    found = dns_names(names)
+    new = [name for name in found if name not in _is_partial]
+    if new and _has_search_list(_words(RESOLV_CONF)):
+        partial: set[str] = set()
+        probes = [threading.Thread(target=_probe, args=(name, partial), daemon=True) for name in new]
+        ends_at = time.monotonic() + PROBE_WITHIN_S
+        for probe in probes:
+            probe.start()
+        for probe in probes:
+            probe.join(max(0.0, ends_at - time.monotonic()))
+        _is_partial.update({name: name in partial for name in new})
+    return frozenset(name for name in found if not _is_partial.get(name))
+
+
+def _probe(name: str, partial: set[str]) -> None:
+    with suppress(OSError, ValueError):
+        try:
+            socket.getaddrinfo(f"{name.rstrip('.')}.", None)
+        except socket.gaierror as error:
+            if error.errno != socket.EAI_AGAIN and socket.getaddrinfo(name, None):
+                partial.add(name)
+
+
+def _has_search_list(lines: Collection[list[str]]) -> bool:
+    """Without a line for it, the domain of the machine's own name is searched."""
+    return any(words[0] in ("search", "domain") for words in lines) or "." in socket.gethostname()
 
 
 def _words(path: Path) -> list[list[str]]:
