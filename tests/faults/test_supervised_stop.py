@@ -12,27 +12,26 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.test_haproxy_log_reader import HOME, NODE, STANDALONE, command_in
-from tests.support.balancer import throughout, until
-from tests.support.haproxy_process import HAProxyProcess
+from tests.support.balancer import HAPROXY_HOME, throughout, until
+from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.long_server import LongRequest, LongServer
 from tests.support.loopback import free_address
 
 
-@pytest.mark.parametrize("file", [NODE, STANDALONE])
+@pytest.mark.parametrize("file", ["supervisord.conf", "standalone/supervisord.conf"])
 def test_open_websocket_delays_the_stop_until_the_timer_ends_it(tmp_path: Path, file: str) -> None:
     shipped, haproxy = RawConfigParser(delimiters=("=",), comment_prefixes=(";",)), HAProxyProcess(tmp_path)
-    shipped.read(HOME / file, encoding="utf-8")
+    shipped.read(HAPROXY_HOME / file, encoding="utf-8")
     program = shipped["program:haproxy"]
-    shell, command = shlex.split(program["command"])[:4], command_in(file, haproxy)
+    shell = shlex.split(program["command"])[:4]
     (timer_s,) = re.findall(r"timeout (\d+)", shell[2])
     assert int(timer_s) < int(program["stopwaitsecs"])
-    words = command if command[:4] == shell else [*shell, *command]
+    words = [*shell, BINARY, "-W", "-db", "-f", str(haproxy.config)]
     stop = "".join(f"{key}={value}\n" for key, value in program.items() if key.startswith(("stop", "kill")))
     log, own = tmp_path / "supervisord.log", tmp_path / "supervisord.conf"
     own.write_text(
         f"[supervisord]\nnodaemon=true\nlogfile={log}\npidfile={tmp_path}/pid\nchildlogdir={tmp_path}\n"
-        f"[program:haproxy]\ndirectory={HOME}\n{stop}"
+        f"[program:haproxy]\n{stop}"
         f"command={shlex.join(words).replace(f'timeout {timer_s}', 'timeout 3')}\n",
         encoding="utf-8",
     )
