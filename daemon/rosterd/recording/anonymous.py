@@ -187,7 +187,7 @@ class _Anonymizer:
         for network in policy.networks:
             move = _moved if network.num_addresses == 1 else _shuffled
             networks.append(str(ip_network((move(network[0], self._key), network.prefixlen), strict=False)))
-        numbers = {key: value for key, value in policy if isinstance(value, _HARMLESS_OF_POLICY)}
+        numbers = {key: value for key, value in policy if key in given and isinstance(value, _HARMLESS_OF_POLICY)}
         return {"networks": networks, "own_ports": list(policy.own_ports), **numbers}
 
     def _settings(self, service: ServiceSettings) -> Json:

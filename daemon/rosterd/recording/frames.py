@@ -173,11 +173,16 @@ def _uses(uses: Iterable[EndpointUse]) -> Json:
     return [[use.name, None if math.isinf(use.until) else use.until] for use in uses]
 
 
+_LATER_POLICY = ("stable_addresses",)
+"""Keys that 0.2.0 refuses. They are left out at their defaults, so that it reads the recording after a rollback."""
+
+
 def json_of(settings: Settings) -> Mapping[str, Json]:
     """Return the settings that decide which members serve, as JSON."""
     # A value that was not given may be refused when it is: the check of an HTTP service has no `send`.
     services = [service.model_dump(mode="json", exclude_unset=True) for service in settings.services]
-    return {"policy": settings.policy.model_dump(mode="json"), "services": services}
+    unused = {key for key in _LATER_POLICY if getattr(settings.policy, key) == PolicySettings.model_fields[key].default}
+    return {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
 
 
 _ENCODERS: Mapping[str, Callable[[Any], Json]] = {

@@ -148,7 +148,7 @@ def test_every_setting_that_decides_is_kept(frames: Sequence[Frame]) -> None:
         services = [Watched.model_construct(**dict(each)) for each in inputs.services]
         decide(inputs.table, services, inputs.view, inputs.limits, inputs.now)
     settings = anonymized(frames, KEY)[0]["set"]["settings"]
-    assert settings["policy"].keys() == PolicySettings.model_fields.keys()
+    assert settings["policy"].keys() == frames[0]["set"]["settings"]["policy"].keys()
     kept = settings["services"][0].keys()
     assert {"match", "port"} < read & ServiceSettings.model_fields.keys() <= kept
 
