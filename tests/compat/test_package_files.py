@@ -41,6 +41,7 @@ class Root:
 
     def dpkg(self, *arguments):
         options = f"--root={self.path}", f"--log={os.devnull}", "--force-script-chrootless", "--force-not-root"
+        options += ("--refuse-confold,confnew,confdef",)  # this machine's dpkg may be set up to ask nothing
         output_of("dpkg", *options, *arguments, input="", env=os.environ | {"PATH": f"{os.environ['PATH']}:/sbin"})
 
     def install_release(self, release):
