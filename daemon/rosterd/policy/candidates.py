@@ -28,6 +28,11 @@ from rosterd.settings import ServiceSettings
 class Ports:
     def __init__(self, services: Iterable[ServiceSettings]) -> None:
         self.matching = Matching(services)
+        by_name = {service.name: service for service in self.matching.services}
+        canaries = [each for each in by_name.values() if each.canary_percent and each.canary_of in by_name]
+        self.pairs = {each.name: by_name[str(each.canary_of)] for each in canaries}
+        """The main service of each canary that takes requests, and the reverse."""
+        self.pairs |= {str(each.canary_of): each for each in canaries}
         self._are_alike = len({service.port for service in self.matching.services}) == 1
 
     def port_of(self, member: Member, service: ServiceSettings) -> int:

@@ -56,6 +56,9 @@ def decide_changes(
     for key in _ended_holds(past, view, changed, now, guarded=guarded):
         concerned.setdefault(key[0], set()).add(key[1])
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
+    earlier = replace(rules, table=past.table, view=past.view)
+    if any(rules.minimum_of(each) != earlier.minimum_of(each) for each in ports.pairs.values()):
+        return None
     backends, taken, results = list(past.decision.backends), dict(past.decision.taken), list[ServiceDecision]()
     full = past.decision.left_out
     for place, service in enumerate(ports.matching.services):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
+from itertools import chain, islice
 from typing import Final
 
 from rosterd.members.table import Table
@@ -467,8 +468,9 @@ class Rules:
         inside, damped = admitted(name, [each for each in allowed if not each.is_spare], served, view, others)
         rivals, displaced = one_per_endpoint(name, [*inside, *spares], served, view.history, others)
         static = sum(view.answering.get((name, static_name(each)), False) for each in service.static_servers)
-        beside = replace(others, answering=others.answering + static) if static else others
-        needed = Minimum(name, service.min_servers, view, beside).without_unneeded_spares(rivals)
+        min_servers, of_canary = self.minimum_of(service)
+        beside = replace(others, answering=others.answering + static + of_canary) if static or of_canary else others
+        needed = Minimum(name, min_servers, view, beside).without_unneeded_spares(rivals)
         winners, full = Maximum(name, service.max_servers, served, self.table.entries, view, others).limited(needed)
         of_template = view.template_servers.get(name, {}).values()
         reserved = frozenset(number for number in of_template if number is not None)
@@ -481,6 +483,32 @@ class Rules:
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
+
+    def minimum_of(self, service: ServiceSettings) -> tuple[int, int]:
+        """Return a service's minimum, and how many servers of its canary count towards it.
+
+        A canary that serves alone has the minimum of its main service.
+        """
+        other = self.ports.pairs.get(service.name)
+        if other is None:
+            return service.min_servers, 0
+        if not service.canary_of:
+            return service.min_servers, self._healthy(other, service.min_servers)
+        return max(service.min_servers, 0 if self._healthy(other, 1) else other.min_servers), 0
+
+    def _healthy(self, service: ServiceSettings, enough: int) -> int:
+        """Count up to `enough` healthy servers that keep their traffic: one query may drain both sides."""
+        name, view = service.name, self.view
+        members = (each for each in view.served.get(name, {}) if self._wants_traffic(name, each))
+        names = chain(map(static_name, service.static_servers), members)
+        return len(list(islice((each for each in names if view.answering.get((name, each))), enough)))
+
+    def _wants_traffic(self, service: str, name: str) -> bool:
+        entry = self.table.entries.get(name)
+        if entry is None or entry.status is not Status.ALIVE or not isinstance(entry.subject, Member):
+            return False
+        is_ready = entry.subject.tags_for(service).state is AdminState.READY
+        return is_ready and self.view.served[service][name].weight > 0 and (service, name) not in self.view.overrides
 
 
 def _drain_as_maint(server: Server) -> Server:

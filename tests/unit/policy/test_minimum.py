@@ -284,3 +284,26 @@ def test_minimum_does_not_end_other_holds() -> None:
     assert held(balancer) == {"web-1": "failed"}
     assert names(balancer.decides(HOLD)) == ["web-1", "web-2"]
     assert names(balancer.decides(1 + HOLD)) == ["web-2"]
+
+
+class TestCanary:
+    """The last server of a service and its canary is the last of both."""
+
+    @pytest.mark.parametrize(
+        ("percent", "drains", "serving"),
+        [
+            (100, [{1}], {"web-2"}),
+            (100, [{2}], {"web-1"}),
+            (100, [{1}, {1, 2}], {"web-2"}),
+            (100, [{2}, {1, 2}], {"web-1"}),
+            (100, [{1, 2}], {"web-1", "web-2"}),
+            (0, [{1}], {"web-1", "web-2"}),
+        ],
+    )
+    def test_drain(self, percent: int, drains: list[set[int]], serving: set[str]) -> None:
+        canary = ServiceSettings(name="new", match={"role": "new"}, canary_of="nodes", canary_percent=percent)
+        balancer = Balancer(ServiceSettings(name="nodes"), canary)
+        for now, drained in enumerate([set(), *drains]):
+            states = ["drain" if number in drained else "ready" for number in (1, 2)]
+            decision = balancer.receives(now, web(1, state=states[0]), web(2, role="new", state=states[1]))
+        assert {each.name for backend in decision.backends for each in backend.servers if each.weight} == serving
