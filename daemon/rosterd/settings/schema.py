@@ -78,6 +78,15 @@ class Settings(Section):
         for each in (each for each in self.services if each.wait_for_server_s):
             if (self.proxy.retries if each.retries is None else each.retries) == 0:
                 yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
+        for each in self.services:
+            tls = each.server_tls
+            if (
+                tls
+                and tls.sni == "host"
+                and tls.verify
+                and not (tls.ca_file or with_main_host(each, self.services).hosts)
+            ):
+                yield f'{each.name} has sni = "host", so clients would choose the name to verify: set hosts, or ca_file'
         if self.proxy.apply_mode == "reload" and (live := [each.name for each in self.services if each.is_adjusted]):
             yield f"{', '.join(live)} has {SHARE_SETTINGS}: they need proxy.apply_mode to be runtime"
 

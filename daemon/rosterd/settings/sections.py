@@ -294,7 +294,11 @@ class ProxySettings(Section):
     connect_timeout_s: PositiveSeconds = Field(
         4.0, description="Timeout of a connection to a server; the default outlasts two lost SYN packets"
     )
-    client_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a client that sends or accepts nothing")
+    client_timeout_s: PositiveSeconds = Field(
+        60.0,
+        description="Timeout of a client that sends or accepts nothing. On HAProxy 2.6 it also ends idle connections, "
+        f"so with networks in `trusted_proxies` the default is {KEEP_ALIVE_BEHIND_PROXY_S:g}",
+    )
     server_timeout_s: PositiveSeconds = Field(60.0, description="Timeout of a server that sends or accepts nothing")
     keep_alive_timeout_s: PositiveSeconds = Field(
         10.0,
@@ -352,7 +356,7 @@ class ProxySettings(Section):
     def _outlast_pools(cls, keys: object) -> object:
         """A proxy loses the request that it sends on a pooled connection just when HAProxy closes it."""
         if isinstance(keys, dict) and keys.get("trusted_proxies"):
-            return {"keep_alive_timeout_s": KEEP_ALIVE_BEHIND_PROXY_S, **keys}
+            return dict.fromkeys(("keep_alive_timeout_s", "client_timeout_s"), KEEP_ALIVE_BEHIND_PROXY_S) | keys
         return keys
 
     @field_validator("accept_proxy_protocol")

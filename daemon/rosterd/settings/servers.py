@@ -115,8 +115,6 @@ def _switch(value: object) -> object:
 def _fit_server_tls(tls: ServerTlsSettings | None, info: ValidationInfo) -> ServerTlsSettings | None:
     if tls and tls.ca_file and not tls.verify:
         raise ValueError("ca_file has no effect with verify = false: remove one")
-    if tls and tls.sni == "host" and tls.verify and not tls.ca_file and info.data.get("hosts") == ():
-        raise ValueError('with sni = "host", clients would choose the name to verify: set hosts, or ca_file')
     if tls is None or tls.name or tls.ca_file or not tls.verify or "hosts" not in info.data:
         return tls
     # A public CA issues certificates to anyone, so only the name identifies a server.

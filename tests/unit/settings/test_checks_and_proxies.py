@@ -46,7 +46,14 @@ def test_mistake_is_reported_once(service, proxy, words):
     ],
 )
 def test_idle_connections_outlast_the_pools_of_trusted_proxies(proxy, seconds):
-    assert Settings(proxy=proxy).proxy.keep_alive_timeout_s == seconds
+    found = Settings(proxy=proxy).proxy
+    assert min(found.keep_alive_timeout_s, found.client_timeout_s) == seconds
+
+
+def test_canary_sends_the_hosts_of_its_main_service_as_sni():
+    canary = {"name": "next", "canary_of": "a", "canary_percent": 5, "server_tls": {"sni": "host"}}
+    _, found = Settings(services=[{"name": "a", "hosts": ["a.test"]}, canary]).services
+    assert (found.server_tls.sni, found.server_tls.name) == ("host", "a.test")
 
 
 @pytest.mark.parametrize(
