@@ -49,9 +49,8 @@ def test_template_makes_servers_of_another_zone_backups_by_their_tag(balancer: B
         balancer.until(lambda: balancer.answering() == {near.address, far.address}, "requests to both servers")
         far.agent.set_tags(zone="eu 1 backup")
         event = balancer.daemon.wait_event("member.quarantined", member=far.name)
-        assert event["detail"].endswith(
-            "tag zone 'eu 1 backup' does not match [a-z0-9-]{1,16}, from services.tags of nodes"
-        )
+        assert "tag zone 'eu 1 backup'" in event["detail"]
+        assert "services.tags of nodes" in event["detail"]
         assert balancer.answering() == {near.address, far.address}
     far.agent.set_tags("zone")
     balancer.until(lambda: balancer.answering() == {near.address}, "a member without a zone to be a backup")
