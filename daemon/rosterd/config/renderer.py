@@ -44,7 +44,9 @@ from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.config_text.lines import split_words
 from rosterd.proxy.config_text.parser import server_options
 from rosterd.settings import Settings
+from rosterd.settings.servers import static_host
 from rosterd.system.event_loop import in_thread
+from rosterd.system.resolver import followed_names
 
 DEADLINE_S = 30.0
 """For a process that hangs. The limit of CPU time is far lower."""
@@ -74,6 +76,14 @@ class _Ended(Exception):
     """The process has died, or its response is invalid."""
 
 
+async def _dns_servers(settings: Settings) -> tuple[str, ...]:
+    """Return the static servers whose names HAProxy's resolvers can follow. Finding out may wait for DNS."""
+    endpoints = (each for service in settings.services for each in service.static_servers)
+    hosts = {each: host for each in endpoints if (host := static_host(each))}
+    followed = await asyncio.to_thread(followed_names, hosts.values()) if hosts else ()
+    return tuple(sorted(endpoint for endpoint, host in hosts.items() if host in followed))
+
+
 class Renderer:
     """Renders templates. It handles one request at a time; a second request waits."""
 
@@ -86,7 +96,9 @@ class Renderer:
 
     async def revision(self, settings: Settings, template: Template) -> ConfigRevision:
         """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
-        return ConfigRevision.of(settings, template, await self.texts(template, trial_of(settings), MAX_FRAME))
+        dns_servers = await _dns_servers(settings)
+        texts = await self.texts(template, trial_of(settings, dns_servers), MAX_FRAME)
+        return ConfigRevision.of(settings, template, texts, dns_servers)
 
     async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         number = sum(len(each.servers) for each in backends)

@@ -28,8 +28,6 @@ from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.parser import frame_digest, read_contents, with_factors
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
-from rosterd.settings.servers import static_host
-from rosterd.system.resolver import followed_names
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
@@ -74,8 +72,10 @@ class ConfigRevision:
     """The balancers that the template's variables have: like servers, they come and go with members."""
 
     @classmethod
-    def of(cls, settings: Settings, template: Template, texts: Iterable[str]) -> ConfigRevision:
-        """Combine settings and template; `texts` are the template's output for `trial_of(settings)`.
+    def of(
+        cls, settings: Settings, template: Template, texts: Iterable[str], dns_servers: tuple[str, ...] = ()
+    ) -> ConfigRevision:
+        """Combine settings and template; `texts` are the template's output for `trial_of(settings, dns_servers)`.
 
         Raises `TemplateError` if the text has no line with its structure.
         """
@@ -94,7 +94,7 @@ class ConfigRevision:
             services=tuple(effective_service(each, settings.proxy, services) for each in services),
             check_requests=_check_requests(services, sampled),
             broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
-            without_servers=replace(without_servers, dns_servers=_dns_servers(services)),
+            without_servers=replace(without_servers, dns_servers=dns_servers),
             ports=Ports(services),
             own_weights=frozenset(service.name for service in services if service.has_own_weights),
             is_adjusted=any(service.is_adjusted for service in services),
@@ -139,17 +139,10 @@ class ConfigRevision:
         return Own(addresses, self.binds)
 
 
-def trial_of(settings: Settings) -> tuple[Variables, ...]:
+def trial_of(settings: Settings, dns_servers: tuple[str, ...] = ()) -> tuple[Variables, ...]:
     """Return the variables with which a template is tried against these settings."""
     trial = trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
-    dns_servers = _dns_servers(settings.services)
     return tuple(replace(each, dns_servers=dns_servers) for each in trial)
-
-
-def _dns_servers(services: Iterable[ServiceSettings]) -> tuple[str, ...]:
-    hosts = {each: host for service in services for each in service.static_servers if (host := static_host(each))}
-    followed = followed_names(hosts.values())
-    return tuple(sorted(endpoint for endpoint, host in hosts.items() if host in followed))
 
 
 def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int | None]]:
