@@ -35,7 +35,7 @@ async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: Container
             await cluster.scale(number)
             await until_served(cluster, number)
     await cluster.scale(0)
-    assert (await get(HOST, cluster.ports.http, "/", 3.0)).status == 503
+    assert (await get(HOST, cluster.ports.http, "/", FOLLOWED_WITHIN_S)).status == 503
     await cluster.scale(3)
     await until_served(cluster, 3)
     assert await worker_pid(cluster.ports) == pid
