@@ -25,7 +25,6 @@ def test_haproxy_accepts_each_golden_file(case: str, tmp_path: Path) -> None:
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, cwd=TREE, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode == 0, result.stderr
-    assert ":wait" not in result.stdout + result.stderr, "a warning about the frontend in which requests wait"
 
 
 def test_haproxy_accepts_every_key_of_tls(tmp_path: Path) -> None:
@@ -60,6 +59,7 @@ def test_haproxy_accepts_each_recipe_of_the_template_guide(chapter: str, tmp_pat
         config_file=tmp_path / "haproxy.cfg",
         template_file=tmp_path / "haproxy.cfg.j2",
         runtime_socket=tmp_path / "haproxy.sock",
+        last_server_grace_s=5,
     )
     proxy.server_state_file.write_text(NO_HEALTH, encoding="utf-8")  # as the daemon does when it starts
     proxy.hosts_file.touch()
@@ -69,3 +69,4 @@ def test_haproxy_accepts_each_recipe_of_the_template_guide(chapter: str, tmp_pat
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert (result.returncode, result.stderr) == (0, "")
+    assert ":wait" not in result.stdout + result.stderr, "a warning about the frontend in which requests wait"
