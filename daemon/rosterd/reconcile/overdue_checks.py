@@ -55,6 +55,9 @@ class OverdueChecks:
 
     async def see(self, running: Running, revision: ConfigRevision, factors: Mapping[str, int], now: float) -> bool:
         """Take a poll, and return whether the health of a server was changed. `factors` stretch check intervals."""
+        self._restarts_after = {
+            key: at for key, at in self._restarts_after.items() if now < at and not _is_up(running, key)
+        }
         if running.checking is None or not (running.checking or self._found):
             return False
         found, lines, gaps = dict[str, Overdue](), list[str](), list[float]()
@@ -106,7 +109,6 @@ class OverdueChecks:
         if (overdue := last.with_lost(name, since)) is last:
             return
         self._found[service.name] = overdue
-        self._restarts_after = {each: at for each, at in self._restarts_after.items() if now < at}
         # A template's own check may just be slower than the daemon's, so the restarted one gets all of its time.
         if name not in last.out and key not in self._restarts_after:
             self._restarts_after[key] = now + (service.check.timeout_s or 0)
@@ -116,6 +118,11 @@ class OverdueChecks:
     def _has_failed(self, name: str) -> bool:
         entry = self.membership.table.entries.get(name)
         return entry is not None and entry.status is Status.FAILED
+
+
+def _is_up(running: Running, key: ServerKey) -> bool:
+    server = running.backends.get(key[0], {}).get(key[1])
+    return server is not None and server.up
 
 
 def _health_lines(service: str, overdue: Overdue, servers: Mapping[str, RunningServer]) -> Iterator[str]:
