@@ -13,7 +13,7 @@ import aiohttp
 import pytest
 
 from tests.apps.applications import ENVIRONMENT, NGINX, WEBSOCKETS, Application, Server
-from tests.apps.balancers import Shipped
+from tests.apps.balancers import Shipped, statistics
 from tests.apps.clients import TIMEOUT_S, failed, load, send
 from tests.support.authority import authority
 from tests.support.haproxy_process import version_under_test
@@ -263,12 +263,16 @@ def test_sni_follows_the_host_for_a_server_with_several_sites(site):
     names, ca, pem = ["a.example.org", "b.example.org"], authority("Sites"), site.directory / "sites.pem"
     pem.write_bytes(ca.issue(names[0], also=names[1:]).bundle)
     (site.directory / "sites-ca.pem").write_bytes(ca.pem)
-    server = nginx_with_tls(site, "location /sni { return 200 $ssl_server_name; }", pem)
+    misdirected = "if ($ssl_server_name != $host) { return 421; }"
+    server = nginx_with_tls(site, misdirected + " location /sni { return 200 $ssl_server_name; }", pem)
     tls = {"ca_file": str(site.directory / "sites-ca.pem"), "name": names[0], "sni": "host"}
-    balancer = site.start({"hosts": [*names, "c.example.org"], "server_tls": tls})
-    site.join(server)
-    assert [balancer.get(f"{name.upper()}:80", "/sni")[1] for name in names * 2] == names * 2
+    check = {"path": "/sni", "interval_s": 0.1}
+    balancer = site.start({"hosts": [*names, "c.example.org"], "server_tls": tls, "check": check})
+    reloads, node = site.reloads, site.join(server)
+    assert site.reloads == reloads
+    assert [balancer.get(f"{name.upper()}.:80", "/sni")[1] for name in names * 2] == names * 2
     assert balancer.get("c.example.org", "/sni")[0] == 503, "the certificate lacks this name"
+    assert statistics(balancer.haproxy)[node.name]["chkdown"] == "0"
 
 
 def test_connect_check_admits_a_server_whose_home_page_fails(site):
@@ -279,6 +283,7 @@ def test_connect_check_admits_a_server_whose_home_page_fails(site):
     node = balancer.add_web_agent(server)
     balancer.daemon.wait_event("server.down", server=node.name)
     assert 'check.type = "connect"' in balancer.daemon.command("explain", node.name).stdout
+    assert 'check.type = "connect"' in balancer.daemon.command("status", "--check").stdout
     balancer.reload({"services": [{"name": "nodes", "check": {"type": "connect"}}]})
     site.wait_serving(node)
     assert balancer.get(path="/admin")[0] == 200

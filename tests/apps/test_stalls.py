@@ -26,7 +26,8 @@ def test_hung_server_loses_its_traffic_and_gets_it_back(cluster, report, servers
     report(NODE, f"1 of {servers} hangs", ours, control)
     assert [sample for sample in failed(ours) if sample.sent > took[0]] == []
     assert "overdue" in balancer.daemon.wait_event("server.down", server=hung.name)["reason"]
-    assert balancer.daemon.command("status", "--check").returncode == 1
+    verdict = balancer.daemon.command("status", "--check")
+    assert (verdict.returncode, "overdue" in verdict.stdout) == (1, True), verdict.stdout
     hung.thaw()
     balancer.daemon.wait_event("server.up", server=hung.name)
 
@@ -56,9 +57,14 @@ def test_burst_beyond_the_backlog_of_the_only_worker_loses_no_request(cluster, r
 
 def test_server_that_listens_before_it_responds_is_served_soon(cluster, report):
     """It never responds on a connection from its first 1.5 seconds, so HAProxy's check of it would take a minute."""
-    cluster.join(NODE_LISTENS_EARLY)
+    [server] = cluster.join(NODE_LISTENS_EARLY)
     daemon = cluster.rosterd.daemon
     first, *_, last = (datetime.fromisoformat(each["time"]) for each in daemon.events("servers.changed"))
     report(NODE, "listens 1.5 s early: seconds until served", round((last - first).total_seconds(), 1), "-")
     assert request(cluster.rosterd.haproxy, "/") == (200, b"Hello")
     assert daemon.events("server.down") == [], "the first check has not run into its timeout"
+
+    server.kill()
+    daemon.wait_event("server.down")
+    server.spawn()
+    daemon.wait_event("server.up", within=30)

@@ -73,7 +73,7 @@ def test_outage_is_in_log_status_and_exit_code_although_all_agents_run(balancer:
         freeze(node.server.process.pid)
         event = balancer.daemon.wait_event("server.down", mark, server=node.name)
         assert (event["up"], event["wanted"]) == (left, 2)
-        assert event["reason"] == "health check failed: GET /: response timed out"
+        assert event["reason"].startswith("health check failed: GET /: response timed out")
     try:
         assert balancer.daemon.wait_event("service.down", mark)["level"] == "error"
         found = balancer.daemon.command("status", "--check")

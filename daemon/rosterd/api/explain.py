@@ -39,9 +39,6 @@ _OTHER_SETTINGS = {
 }
 """The settings besides `services.check` that cause a failure if they do not fit the server."""
 
-_BY_REQUEST = frozenset({CheckFailure.NONE, CheckFailure.TIMEOUT, CheckFailure.RESPONSE, CheckFailure.STATUS})
-_CONNECT_ONLY = '; with check.type = "connect" it only has to accept connections'
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
@@ -243,14 +240,13 @@ def _check_target(report: Report, name: str, seen: RunningServer) -> str:
 
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     target = _check_target(report, service, seen)
-    offer = _CONNECT_ONLY if target and seen.check_failure in _BY_REQUEST else ""
     if not seen.checked:
-        remedy = f"if the application does not respond to the check, change services.check{offer}" if offer else ""
+        remedy = 'if the application never responds to it, set check.path, or check.type = "connect"' if target else ""
         text = "waiting for its first health check"
         return _fails("check", text, remedy=remedy, setting="services.check", service=service)
     if not seen.up:
         others = _OTHER_SETTINGS.get(seen.check_failure, "")
-        remedy = f"{target}if the server is healthy, change {others}services.check{offer}"
+        remedy = f"{target}if the server is healthy, change {others}services.check"
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _passes("check", "passing", setting="services.check", service=service)
 

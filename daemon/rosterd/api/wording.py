@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
+from rosterd.model.running import OVERDUE
+
 Json = Mapping[str, Any]
 
 UNKNOWN = "-"
@@ -77,10 +79,10 @@ def state_of(row: Json) -> tuple[str, Mood]:
 
 
 def why_down(row: Json) -> str:
-    result = row.get("check") or ""
-    if result.endswith("OK"):
+    result, reason = row.get("check") or "", row.get("down_reason") or ""
+    if result.endswith("OK") and not reason.startswith(OVERDUE):
         return f"health check passed ({result}): still recovering, or set down by an agent check or command"
-    return row.get("down_reason") or f"health check failed{f': {result}' if result else ''}"
+    return reason or f"health check failed{f': {result}' if result else ''}"
 
 
 def static_servers(service: Json) -> Sequence[Json]:

@@ -1,7 +1,6 @@
 """What `rosterd init` needs to know: the questions in a terminal, and what the answers change in the settings file.
 
-An answer that is the present value changes nothing. So the file stays that of the package, and dpkg replaces it at an
-upgrade without a question.
+An answer that is the present value changes nothing.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.model.running import CheckFailure
+from rosterd.model.running import OVERDUE, CheckFailure
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
 NO_SERVERS: Final[frozenset[str]] = frozenset()
@@ -100,6 +100,9 @@ def _is_settled(server: Server, found: RunningServer) -> bool:
 
 # --- health ----------------------------------------------------------------------------------------------------------
 
+CONNECT_ONLY: Final = ' (if that is normal for the application, set check.path, or check.type = "connect")'
+"""The remedy if the default check fails on an application that works."""
+
 NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
 
 
@@ -156,13 +159,14 @@ class CheckDetails:
         if server.out_by_tracked is not AdminState.READY:
             return f"the server that it tracks is in {server.out_by_tracked.value}"
         if server.rising and not failure:
-            overdue = f"health check overdue: {request} has no response, while other servers respond"
+            overdue = f"{OVERDUE}: {request} has no response, while other servers respond"
             return overdue if (service, server.name) in self.overdue else "waiting for its health checks to pass"
         if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
             return failure.value or "not by its check"
+        offer = CONNECT_ONLY if request == "GET /" and failure in (CheckFailure.STATUS, CheckFailure.TIMEOUT) else ""
         if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
-            return f"health check failed: {request} returned {status}"
-        return f"health check failed: {request}: {failure}"
+            return f"health check failed: {request} returned {status}{offer}"
+        return f"health check failed: {request}: {failure}{offer}"
 
 
 NO_DETAILS: Final = CheckDetails()

@@ -577,6 +577,8 @@ class ServiceSettings(Section):
         mode = str(info.data.get("mode"))
         if unfit := [key for key in _FOREIGN_TO_CHECK.get(mode, ()) if key in check.model_fields_set]:
             raise ValueError(f"a check with mode {mode} has no {' and no '.join(unfit)}: remove it, or change mode")
+        if check.overdue_s and check.timeout_s and check.overdue_s >= check.timeout_s:
+            raise ValueError("overdue_s has no effect unless it is below timeout_s: lower it, or leave it out")
         if check.type == "connect" and (unfit := [key for key in _OF_REQUEST if key in check.model_fields_set]):
             raise ValueError(f'a check with type = "connect" sends no request: leave out {" and ".join(unfit)}')
         return check

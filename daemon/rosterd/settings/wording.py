@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 _SECTION, _LIST = "it is a section of keys", 'it is a list, such as ["a", "b"]'
 _TABLE = 'it is a table, such as { role = "backend" }'
+_CHECK = 'it is a table, such as { path = "/health" } or { type = "connect" }'
 _TEXT = "it is text: write it in quotes"
 
 _WORDS: Final = {
@@ -33,7 +34,7 @@ _WORDS: Final = {
     "literal_error": "write {expected}",
 }
 
-_NUMBER, _WHOLE = "it is a number without a unit", "it is a whole number without a unit"
+_NUMBER, _WHOLE = "must be a number without a unit", "must be a whole number without a unit"
 _NUMBER_WORDS: Final = {
     **dict.fromkeys(("float_type", "float_parsing"), _NUMBER),
     **dict.fromkeys(("int_type", "int_parsing", "int_from_float", "finite_number"), _WHOLE),
@@ -46,7 +47,7 @@ _NUMBER_WORDS: Final = {
 _RATIO = ": write 0.5 for 50%"
 _UNITS: Final = {
     "_per_s": "",
-    "_s": ": write seconds, such as 600 for 10 minutes",
+    "_s": ": write seconds",
     "_percent": ": write 5 for 5%",
     **dict.fromkeys(("_ratio", ".spill_below", ".error_limit"), _RATIO),
 }
@@ -75,8 +76,8 @@ def _for_shape(kind: str, key: str, given: object) -> str:
     """Return the remedy for a list, table or number in the wrong place; empty if there is no special one."""
     if kind == "tuple_type" and key == "services":
         return "it is a list of sections: write [[services]], in two brackets"
-    if kind == "model_type" and isinstance(given, list):
-        return f"{_SECTION}: write its name in single brackets"
+    if kind == "model_type" and (isinstance(given, list) or key.endswith(".check")):
+        return f"{_SECTION}: write its name in single brackets" if isinstance(given, list) else _CHECK
     if kind == "string_type" and isinstance(given, list):
         return "it is one text, not a list: write it in quotes, without brackets"
     if kind == "string_type" and isinstance(given, dict):

@@ -181,7 +181,7 @@ def test_hold_may_be_tried_with_another_length() -> None:
     ("what_if", "error"),
     [
         ("policy.hold=1", "policy.hold: there is no such key"),
-        ("policy.hold_s=long", "policy.hold_s: it is a number"),
+        ("policy.hold_s=long", "policy.hold_s: must be a number"),
         ("policy.hold_s", "'policy.hold_s': write policy.KEY=VALUE"),
         ("proxy.maxconn=1", "'proxy.maxconn=1': write policy.KEY=VALUE"),
     ],

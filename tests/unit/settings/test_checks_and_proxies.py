@@ -22,6 +22,7 @@ def test_status_is_accepted_as_people_write_it(given, expected):
         ({"check": {"path": "health"}}, {}, "'health'"),
         ({"check": {"host": "http://shop.test"}}, {}, "'http://shop.test'"),
         ({"wait_for_server_s": 3}, {"retries": 0}, "raise retries"),
+        ({"check": {"overdue_s": 9, "timeout_s": 2}}, {}, "below timeout_s"),
         ({"check": {"type": "connect", "path": "/up"}}, {}, "sends no request: leave out path"),
         ({"server_tls": {"name": "a.test", "sni": "host"}}, {}, "clients would choose the name"),
         ({}, {"trusted_proxies": ["10.0.0.5/8"]}, "10.0.0.0/8"),
