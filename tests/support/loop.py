@@ -18,7 +18,7 @@ from rosterd.errors import ConfigRefused
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Installer
-from rosterd.proxy.own_check import passes
+from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.journal import Journal
@@ -26,7 +26,6 @@ from rosterd.reconcile.observer import MIN_SERVERS
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
-from rosterd.reconcile.weighting import OwnCheck
 from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier

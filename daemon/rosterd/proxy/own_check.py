@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from typing import Final
 
@@ -20,6 +21,9 @@ _MAX_ANSWER: Final = 16384
 """HAProxy does not read more of an answer either."""
 
 _OF_A_TEMPLATE: Final = ServerTlsSettings(verify=False)
+
+OwnCheck = Callable[[Server, ServiceSettings], Awaitable[bool]]
+"""Makes the request of a service's check to a server; returns whether the server passes."""
 
 
 async def passes(server: Server, service: ServiceSettings) -> bool:

@@ -11,10 +11,10 @@ from typing import Final
 from rosterd.config.revision import ConfigRevision
 from rosterd.errors import ProxyError
 from rosterd.model import Running, RunningServer, Server, ServerKey, Status
+from rosterd.proxy.own_check import OwnCheck
 from rosterd.proxy.runtime_api.actions import health_line
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.state import Membership
-from rosterd.reconcile.weighting import OwnCheck
 from rosterd.settings import ServiceSettings
 from rosterd.settings.servers import static_name
 from rosterd.weights.overdue import Overdue, Poll, overdue_after

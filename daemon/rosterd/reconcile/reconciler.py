@@ -31,7 +31,7 @@ from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
 from rosterd.proxy.installer import Applied, Installer
-from rosterd.proxy.own_check import passes
+from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
@@ -46,7 +46,7 @@ from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.weighting import OwnCheck, RoundTrips, Weighting
+from rosterd.reconcile.weighting import RoundTrips, Weighting
 from rosterd.settings.canaries import stand_ins
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier

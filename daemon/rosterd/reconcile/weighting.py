@@ -20,6 +20,7 @@ from rosterd.config.rollout import Rollout
 from rosterd.errors import ProxyError, SerfError
 from rosterd.model import Action, Desired, EnableChecks, IgnoreChecks, Running, Server, ServerKey, SetWeight
 from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.own_check import OwnCheck
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, counters_in
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.planning.outcome import Outcome
@@ -36,9 +37,6 @@ log = structlog.get_logger(__name__)
 
 
 CHECK_EVERY_S: Final = 1.0
-
-OwnCheck = Callable[[Server, ServiceSettings], Awaitable[bool]]
-"""Makes the request of a service's check to a server; returns whether the server passes."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
