@@ -1,4 +1,4 @@
-"""Follows servers from pass to pass: which differ from the desired state, which are up, which come or go. Pure.
+"""Follows from pass to pass which servers and services are up. Pure.
 
 HAProxy's checks decide what is up. An outage needs events of its own, since no member changes while clients get errors.
 
@@ -12,22 +12,15 @@ HAProxy's checks decide what is up. An outage needs events of its own, since no 
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from rosterd.model import (
     AdminState,
-    AgentCheck,
     Backend,
-    Desired,
-    Plan,
-    Reload,
-    RemoveServer,
     Running,
     RunningServer,
-    Runtime,
     Server,
     ServerKey,
 )
@@ -35,70 +28,6 @@ from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import OVERDUE, CheckFailure
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
-NO_SERVERS: Final[frozenset[str]] = frozenset()
-
-
-@dataclass(frozen=True, slots=True)
-class DirtySet:
-    """The servers that HAProxy may not run as desired, and the two sides that were compared.
-
-    The next comparison visits only these and the changed ones. Its result does not depend on which one came before.
-    """
-
-    names: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    wanted: Mapping[str, Mapping[str, Server]] = field(default_factory=dict)
-    found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
-
-    def after(self, desired: Desired, running: Running) -> DirtySet:
-        wanted = {backend.service: backend.by_name for backend in desired.backends}
-        found = {service: running.backends.get(service, NOTHING) for service in wanted}
-        names = {}
-        for service, lines in wanted.items():
-            servers, last = found[service], self.names.get(service)
-            if last == NO_SERVERS and self.wanted[service] is lines and self.found[service] is servers:
-                names[service] = last  # as in nearly all of a thousand services
-            else:
-                names[service] = frozenset(self._of_service(service, lines, servers))
-        return DirtySet(names, wanted, found)
-
-    @property
-    def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
-        """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
-        for service, names in self.names.items():
-            wanted, found = self.wanted[service], self.found[service]
-            for name in sorted(names):
-                if (server := found.get(name)) is not None:
-                    yield (service, name), wanted.get(name), server
-
-    def _of_service(
-        self, service: str, wanted: Mapping[str, Server], found: Mapping[str, RunningServer]
-    ) -> Iterator[str]:
-        changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(self.found.get(service, {}), found)
-        for name in changed.union(self.names.get(service, ())):
-            server, runs = wanted.get(name), found.get(name)
-            if (server or runs) and not (server and runs and _is_settled(server, runs)):
-                yield name
-
-
-def awaits_check(server: RunningServer) -> bool:
-    """Return whether the first check of a server without traffic is due and has not begun."""
-    is_out = server.weight == 0 or server.is_untried
-    return is_out and server.state is AdminState.READY and not (server.checked or server.checking)
-
-
-def _is_settled(server: Server, found: RunningServer) -> bool:
-    """True if a server in traffic certainly needs no action."""
-    return (
-        found.state is server.state is AdminState.READY
-        and (found.weight, found.port, found.id) == (server.weight, server.port, server.id)
-        and found.agent is AgentCheck.NONE
-        and not found.check_off
-        and not (awaits_check(found) or found.is_untried)
-        and found.address == server.address
-    )
-
-
-# --- health ----------------------------------------------------------------------------------------------------------
 
 CONNECT_ONLY: Final = ' (if that is normal for the application, set check.path, or check.type = "connect")'
 """The remedy if the default check fails on an application that works."""
@@ -323,59 +252,3 @@ def _may_still_serve(wanted: Server, running: RunningServer | None) -> bool:
     if running is None or not running.checked:
         return True
     return (running.up or running.rising) and wanted.state is AdminState.READY and wanted.weight > 0
-
-
-MAX_ADDITIONS_ANEW = 5
-"""How often a server is added again to one worker because HAProxy skipped its first check. If the check is
-late more often than that, the template or the machine is the cause.
-"""
-
-
-def _max_additions_anew(desired: Desired, service: str) -> int:
-    """Try harder in a large backend: skipped checks are common there, and giving up costs a stretched interval."""
-    factor = next(each.check_interval_factor for each in desired.backends if each.service == service)
-    return MAX_ADDITIONS_ANEW * factor.bit_length()
-
-
-class Transitions:
-    """Since when each server is being added or removed. The planner is the owner."""
-
-    def __init__(self) -> None:
-        self.departed: Mapping[ServerKey, float] = {}
-        """The time since which a server that is not desired gets no new requests."""
-        self.unchecked: Mapping[ServerKey, float] = {}
-        """The time since which the first check of a server has been due without beginning."""
-        self.dirty = DirtySet()
-        self._added_anew: Counter[ServerKey] = Counter()
-        self._pid = 0
-
-    def note(self, desired: Desired, running: Running, now: float) -> None:
-        """Update the times; `running` is without static servers.
-
-        The drain time of an undesired server starts only when it gets no new requests.
-        """
-        if running.pid != self._pid:
-            self._pid, self._added_anew = running.pid, Counter()
-        self.dirty = self.dirty.after(desired, running)
-        departed, unchecked = {}, {}
-        for key, wanted, server in self.dirty.running:
-            if wanted is None:
-                serves = server.weight > 0 and server.state is AdminState.READY
-                departed[key] = now if serves else self.departed.get(key, now)
-            if awaits_check(server) and self._added_anew[key] < _max_additions_anew(desired, key[0]):
-                unchecked[key] = self.unchecked.get(key, now)
-        self.departed, self.unchecked = departed, unchecked
-        if self._added_anew:
-            lines = self.dirty.wanted
-            kept = {key: times for key, times in self._added_anew.items() if key[1] in lines.get(key[0], {})}
-            self._added_anew = Counter(kept)
-
-    def note_plan(self, plan: Plan | None) -> None:
-        """Count the servers that are removed in order to be added again."""
-        actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
-        removed = {(action.service, action.name) for action in actions if isinstance(action, RemoveServer)}
-        self._added_anew.update(removed & self.unchecked.keys())
-
-    def forget(self) -> None:
-        """In reload mode no server is on its way in or out."""
-        self.departed = self.unchecked = {}

@@ -20,9 +20,9 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, status_question, statuses_in
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, observe
-from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
 from rosterd.system.event_loop import LongSteps, next_time
 from rosterd.telemetry.metrics import Metrics

@@ -53,7 +53,7 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.proxy.config_text import add_server
-from rosterd.reconcile.health import DirtySet
+from rosterd.reconcile.planning.dirty_set import DirtySet
 
 FIRST_CHECK = "its first check"
 REPLACEMENT = "another server to take its traffic"

@@ -36,7 +36,6 @@ from rosterd.model.layered import changed_keys
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.proxy.config_text.parser import frame_changes
 from rosterd.proxy.runtime_api.actions import is_word
-from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.planning.backend_changes import (
     BackendChanges,
     awaiting_traffic,
@@ -54,6 +53,7 @@ from rosterd.reconcile.planning.diff import (
 )
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
+from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
 from rosterd.settings import Settings
 

@@ -33,8 +33,8 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.planning.diff import PlanningContext, compare, is_settled
+from rosterd.reconcile.planning.transitions import Transitions
 from tests.support.desired import parsed_desired
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT

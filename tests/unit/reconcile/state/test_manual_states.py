@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Desired, Running, RunningServer, Server
 from rosterd.policy import PolicyInput, decide, inherited_lines
-from rosterd.reconcile.health import Transitions
 from rosterd.reconcile.planning.diff import state_in_haproxy
+from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import HAProxyState, Membership
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import record, table_of

@@ -1,0 +1,81 @@
+"""Finds the servers that differ from the desired state, at a cost that follows the number of changes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from rosterd.model import (
+    AdminState,
+    AgentCheck,
+    Desired,
+    Running,
+    RunningServer,
+    Server,
+    ServerKey,
+)
+from rosterd.model.layered import changed_keys
+
+NOTHING: Final[Mapping[str, RunningServer]] = {}
+NO_SERVERS: Final[frozenset[str]] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class DirtySet:
+    """The servers that HAProxy may not run as desired, and the two sides that were compared.
+
+    The next comparison visits only these and the changed ones. Its result does not depend on which one came before.
+    """
+
+    names: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    wanted: Mapping[str, Mapping[str, Server]] = field(default_factory=dict)
+    found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
+
+    def after(self, desired: Desired, running: Running) -> DirtySet:
+        wanted = {backend.service: backend.by_name for backend in desired.backends}
+        found = {service: running.backends.get(service, NOTHING) for service in wanted}
+        names = {}
+        for service, lines in wanted.items():
+            servers, last = found[service], self.names.get(service)
+            if last == NO_SERVERS and self.wanted[service] is lines and self.found[service] is servers:
+                names[service] = last  # as in nearly all of a thousand services
+            else:
+                names[service] = frozenset(self._of_service(service, lines, servers))
+        return DirtySet(names, wanted, found)
+
+    @property
+    def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
+        """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
+        for service, names in self.names.items():
+            wanted, found = self.wanted[service], self.found[service]
+            for name in sorted(names):
+                if (server := found.get(name)) is not None:
+                    yield (service, name), wanted.get(name), server
+
+    def _of_service(
+        self, service: str, wanted: Mapping[str, Server], found: Mapping[str, RunningServer]
+    ) -> Iterator[str]:
+        changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(self.found.get(service, {}), found)
+        for name in changed.union(self.names.get(service, ())):
+            server, runs = wanted.get(name), found.get(name)
+            if (server or runs) and not (server and runs and _is_settled(server, runs)):
+                yield name
+
+
+def awaits_check(server: RunningServer) -> bool:
+    """Return whether the first check of a server without traffic is due and has not begun."""
+    is_out = server.weight == 0 or server.is_untried
+    return is_out and server.state is AdminState.READY and not (server.checked or server.checking)
+
+
+def _is_settled(server: Server, found: RunningServer) -> bool:
+    """True if a server in traffic certainly needs no action."""
+    return (
+        found.state is server.state is AdminState.READY
+        and (found.weight, found.port, found.id) == (server.weight, server.port, server.id)
+        and found.agent is AgentCheck.NONE
+        and not found.check_off
+        and not (awaits_check(found) or found.is_untried)
+        and found.address == server.address
+    )
