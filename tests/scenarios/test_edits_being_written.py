@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.files import ABSENT_QUIET_S
+from rosterd.system.settling import ABSENT_QUIET_S
 from tests.support.balancer import PROGRAM, Balancer, WebNode, replace, throughout
 
 COPIES = 20

@@ -45,8 +45,6 @@ from rosterd.certificates.changes import (
     wanted,
 )
 from rosterd.certificates.folder import NOTHING_FOUND, WatchedFolder, certificate_in, stand_in, unreadable
-from rosterd.config.edits import Watcher
-from rosterd.config.files import FileChange
 from rosterd.errors import ProxyError
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
@@ -55,6 +53,8 @@ from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FilesHang
 from rosterd.system.files import Rights, put_in_place, read_regular, write_beside
 from rosterd.system.process import forbid_core_dumps
+from rosterd.system.settling import FileChange
+from rosterd.system.watcher import Watcher
 
 log = structlog.get_logger(__name__)
 

@@ -1,8 +1,7 @@
 """Watches settings and template: each edit becomes a candidate revision, or an error with the reason.
 
-- Watchdog reports events from its own thread. It watches directories, because editors and `os.replace` put a new inode
-  in place of a file. Polling finds what it misses.
-- Contents matter, not events: once `files.Settling` finds an edit complete, the files are read and compared.
+- `system.watcher` reports changes of the files. Polling finds what it misses.
+- Contents matter, not events: once `Settling` finds an edit complete, the files are read and compared.
 - A broken edit changes nothing. The rollout keeps its error, which is logged once, as is its end.
 - An edit for which the machine had no memory or time is retried. So are settings that were rejected or held back for
   their certificates, which may be corrected without an edit.
@@ -15,21 +14,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Protocol
 
 import structlog
-from watchdog.events import FileSystemEvent, FileSystemEventHandler
-from watchdog.observers import Observer
-from watchdog.observers.api import BaseObserver, ObservedWatch
 
 from rosterd.compat import OldName
-from rosterd.config.files import FileChange, FileStates, Settling, Sources, TemplateFiles, states_of_files
+from rosterd.config.files import Sources, TemplateFiles
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
@@ -38,130 +31,11 @@ from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members, moved_servers
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
 from rosterd.system.event_loop import next_time
-from rosterd.system.file_reader import FileReader, FilesHang, read_within
+from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import stamp_of
+from rosterd.system.settling import FileChange, FileStates, Settling, states_of_files
 
 log = structlog.get_logger(__name__)
-
-STOP_WITHIN_S = 1.0
-"""The maximum wait for the end of the watcher's thread, so that it cannot keep the daemon from stopping."""
-
-_CHANGES: Mapping[str, FileChange] = {
-    "created": FileChange.CREATED,
-    "modified": FileChange.WRITTEN,
-    "closed": FileChange.CLOSED,
-    "deleted": FileChange.GONE,
-    "attrib": FileChange.TOUCHED,
-}
-"""The change of the source file by the type of an event. Events of opening and reading are ignored."""
-
-
-class Wake(Protocol):
-    """The function that the watcher calls with a change of a file, in the loop's thread."""
-
-    def __call__(self, path: Path, change: FileChange, /) -> None:
-        """Note the change of a file."""
-
-
-class _Handler(FileSystemEventHandler):
-    """Passes events to the loop; it runs in watchdog's thread and does nothing else."""
-
-    def __init__(self, report: Callable[[Path, FileChange], object]) -> None:
-        self.names: Mapping[Path, Path] = {}
-        """The watched files by the paths in events: a link and its target are one file."""
-        self._report = report
-
-    def on_any_event(self, event: FileSystemEvent) -> None:
-        if event.event_type == "moved":
-            self._hand_over(event.src_path, FileChange.GONE)
-            self._hand_over(event.dest_path, FileChange.REPLACED)
-        elif (change := _CHANGES.get(event.event_type)) is not None:
-            self._hand_over(event.src_path, change)
-
-    def _hand_over(self, raw: bytes | str, change: FileChange) -> None:
-        path = Path(raw.decode(errors="surrogateescape") if isinstance(raw, bytes) else raw)
-        folder = self.names.get(path.parent)
-        name = folder / path.name if folder is not None else self.names.get(path)
-        if name is not None:
-            self._report(name, change)
-
-
-class Watcher:
-    """Watches files; each edit may change which files these are."""
-
-    def __init__(self) -> None:
-        self._files: frozenset[Path] = frozenset()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._observer: BaseObserver | None = None
-        self._handler: _Handler | None = None
-        self._watches: dict[Path, ObservedWatch] = {}
-        self._refused: frozenset[Path] = frozenset()
-
-    @contextmanager
-    def watching(self, wake: Wake) -> Iterator[None]:
-        """Call `wake` in the running loop whenever one of the files changes, until the context ends.
-
-        A directory that cannot be watched is logged and left out: polling finds edits there later.
-        """
-        loop = self._loop = asyncio.get_running_loop()
-        self._handler = _Handler(lambda path, change: loop.call_soon_threadsafe(wake, path, change))
-        self._observer = Observer()
-        self._observer.start()
-        try:
-            yield
-        finally:
-            with suppress(FilesHang):  # a mount that does not answer can block the observer's lock
-                read_within(partial(_stop, self._observer), STOP_WITHIN_S)
-            self._observer = self._handler = None
-            self._watches.clear()
-
-    def follow(self, files: Iterable[Path]) -> None:
-        """Watch these files instead of the earlier ones; a link is followed to its current target.
-
-        A directory stands for all files in it.
-
-        This may block if a mount does not answer, so it is called from a thread other than the loop's.
-        """
-        self._files = frozenset(files)
-        self._schedule()
-
-    def _schedule(self) -> None:
-        observer, handler, loop = self._observer, self._handler, self._loop
-        if observer is None or handler is None or loop is None:
-            return
-        names = {path: file for file in self._files for path in _paths_of(file)}
-        handler.names = names
-        wanted = {path.parent for path in names} | {path for path in names if path.is_dir()}
-        for directory in self._watches.keys() - wanted:
-            observer.unschedule(self._watches.pop(directory))
-        refused = set()
-        for directory in sorted(wanted - self._watches.keys()):
-            try:
-                self._watches[directory] = observer.schedule(handler, str(directory))
-            except OSError as error:
-                refused.add(directory)
-                if directory not in self._refused:
-                    loop.call_soon_threadsafe(_log_refused, directory, str(error))
-        self._refused = frozenset(refused)
-
-
-def _stop(observer: BaseObserver) -> None:
-    observer.stop()
-    observer.join()
-
-
-def _log_refused(directory: Path, error: str) -> None:
-    effect = "edits there are found by polling, within a second"
-    log.warning("watch.failed", directory=str(directory), error=error, effect=effect)
-
-
-def _paths_of(file: Path) -> tuple[Path, Path]:
-    """Return the paths by which events may name a file: its own path, and the target of a link.
-
-    Directories are given by their real paths, because inotify has one watch for each directory, whatever its name.
-    """
-    return Path(os.path.realpath(file.parent)) / file.name, Path(os.path.realpath(file))
-
 
 KEPT = "the last known good settings and template stay active; no edit of either applies until this is corrected"
 USED = "they are used as far as they go: there are no last good ones"

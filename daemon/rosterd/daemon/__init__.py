@@ -22,7 +22,6 @@ import structlog
 from rosterd import __version__
 from rosterd.admin.sources import ANSWER_WITHIN_S, DataSources, Readers, on_demand
 from rosterd.admin.traffic import TrafficRecorder
-from rosterd.config.edits import Watcher
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
@@ -45,6 +44,7 @@ from rosterd.settings import ProxySettings, SerfSettings, Settings, ignored_vari
 from rosterd.system.event_loop import EventLoop, short_collections
 from rosterd.system.files import directory_locked
 from rosterd.system.network import LocalAddresses
+from rosterd.system.watcher import Watcher
 from rosterd.telemetry import logging
 from rosterd.telemetry.events import EventBuffer, EventLimit, report_omitted
 from rosterd.telemetry.logging import LogWriter, StdlibLogs, report_dropped

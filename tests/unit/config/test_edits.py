@@ -13,12 +13,13 @@ from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
 from rosterd.config.edits import Edits
-from rosterd.config.files import FileChange, Sources
+from rosterd.config.files import Sources
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed
 from rosterd.settings import Settings
+from rosterd.system.settling import FileChange
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, combine_in_process
 
 WITHIN_S = 60.0

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.files import Sources, states_of_files
+from rosterd.config.files import Sources
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.template import MAX_SOURCE
 from rosterd.config.template_engine import compiled
@@ -146,20 +146,6 @@ def test_kept_template_that_looks_like_json_is_read_as_its_text(state_dir: Path)
         kept = GoodTemplate(state_dir).read()
         assert kept is not None
         assert kept.source == source
-
-
-def test_missing_and_unreadable_files_have_a_fingerprint(tmp_path: Path) -> None:
-    """Their creation or an edit changes the fingerprint."""
-    file = tmp_path / "a.j2"
-    absent = states_of_files([file])
-    file.mkdir()
-    folder = states_of_files([file])
-    file.rmdir()
-    file.write_text("a", encoding="utf-8")
-    text = states_of_files([file])
-    file.write_text("b", encoding="utf-8")
-    looks = [absent, folder, text, states_of_files([file])]
-    assert all(one != other for index, one in enumerate(looks) for other in looks[:index])
 
 
 def test_template_is_kept_once_the_state_directory_can_be_written(sources: Sources, state_dir: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.files import (
+from rosterd.system.settling import (
     ABSENT_QUIET_S,
     MAX_WAIT_S,
     OPEN_QUIET_S,
@@ -16,6 +16,7 @@ from rosterd.config.files import (
     FileState,
     FileStates,
     Settling,
+    states_of_files,
 )
 
 TEMPLATE, SETTINGS = Path("haproxy.cfg.j2"), Path("rosterd.toml")
@@ -200,3 +201,17 @@ def test_fifo_is_read_after_a_short_quiet_time(settling: Settling) -> None:
 def test_missing_file_is_read_at_once_on_request(settling: Settling) -> None:
     settling.note(TEMPLATE, FileChange.ASKED, 0.0)
     assert settling.look(GONE, 0.0) is True
+
+
+def test_missing_and_unreadable_files_have_a_fingerprint(tmp_path: Path) -> None:
+    """Their creation or an edit changes the fingerprint."""
+    file = tmp_path / "a.j2"
+    absent = states_of_files([file])
+    file.mkdir()
+    folder = states_of_files([file])
+    file.rmdir()
+    file.write_text("a", encoding="utf-8")
+    text = states_of_files([file])
+    file.write_text("b", encoding="utf-8")
+    looks = [absent, folder, text, states_of_files([file])]
+    assert all(one != other for index, one in enumerate(looks) for other in looks[:index])

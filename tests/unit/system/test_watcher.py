@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.edits import Watcher
-from rosterd.config.files import FileChange
+from rosterd.system.settling import FileChange
+from rosterd.system.watcher import Watcher
 
 WITHIN_S = 60.0
 
