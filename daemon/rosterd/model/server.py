@@ -211,9 +211,13 @@ class Desired:
         is_alike = (self.structure, self.backends) == (other.structure, other.backends)
         return is_alike and (self.written is other.written or self.text == other.text)
 
+    def has_shares(self, backends: tuple[Backend, ...], forced: frozenset[ServerKey]) -> bool:
+        """True if the state has these very backends; equal ones would take long to compare."""
+        return forced == self.forced and all(one is other for one, other in zip(self.backends, backends, strict=True))
+
     def with_shares(self, backends: tuple[Backend, ...], forced: frozenset[ServerKey] = frozenset()) -> Desired:
         """Return the state with effective weights; the text keeps the weights that HAProxy starts with."""
-        if forced == self.forced and all(one is other for one, other in zip(self.backends, backends, strict=True)):
+        if self.has_shares(backends, forced):
             return self
         found = replace(self, backends=backends, forced=forced)
         vars(found).update({name: vars(self)[name] for name in ("text", "omitted") if name in vars(self)})

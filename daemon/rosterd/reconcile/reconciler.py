@@ -46,7 +46,8 @@ from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.weighting import RoundTrips, Weighting
+from rosterd.reconcile.watches.zone_watch import RoundTrips
+from rosterd.reconcile.weighting import Weighting
 from rosterd.settings.canaries import stand_ins
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier

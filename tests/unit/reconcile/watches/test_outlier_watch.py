@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.weighting import OutlierWatch
+from rosterd.reconcile.watches.outlier_watch import OutlierWatch
 from rosterd.settings import ServiceSettings
 
 SERVERS = 10_000

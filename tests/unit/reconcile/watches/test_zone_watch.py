@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from rosterd.errors import SerfUnreachable
 from rosterd.model import Snapshot
 from rosterd.reconcile.state import AgentState, Membership
-from rosterd.reconcile.weighting import SETTLES_WITHIN_S, ZoneWatch
+from rosterd.reconcile.watches.zone_watch import SETTLES_WITHIN_S, ZoneWatch
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record
 

@@ -1,0 +1,47 @@
+"""Tells when the only server of a service in panic mode has recovered."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from rosterd.model import Server, ServerKey
+from rosterd.proxy.own_check import OwnCheck
+from rosterd.settings import ServiceSettings
+from rosterd.system.event_loop import pause
+from rosterd.weights.panic_mode import PanicMode
+
+CHECK_EVERY_S: Final = 1.0
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class LoneServers:
+    """Checks each server that is the only one of a service in panic mode. `changed` wakes the loop.
+
+    HAProxy cannot try such a check: a failure would leave the service without a server. So the daemon makes the same
+    request itself, and enables HAProxy's check again once that succeeds.
+    """
+
+    services: Callable[[], tuple[ServiceSettings, ...]]
+    panic_modes: Callable[[], Mapping[str, PanicMode]]
+    changed: Callable[[], object]
+    own_check: OwnCheck
+    passing: frozenset[ServerKey] = field(default=frozenset(), init=False)
+
+    async def run(self) -> None:
+        while True:
+            await self.check()
+            await pause(CHECK_EVERY_S)
+
+    async def check(self) -> None:
+        panic_modes, found = self.panic_modes(), dict[ServerKey, tuple[Server, ServiceSettings]]()
+        for service in self.services():
+            if (panic_mode := panic_modes.get(service.name)) and (name := panic_mode.lone_server):
+                found[service.name, name] = panic_mode.checks.servers[name], service
+        results = await asyncio.gather(*(self.own_check(server, service) for server, service in found.values()))
+        passing = frozenset(key for key, result in zip(found, results, strict=True) if result)
+        if passing != self.passing:
+            self.passing = passing
+            self.changed()
