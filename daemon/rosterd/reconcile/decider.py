@@ -24,7 +24,7 @@ from rosterd.policy.check_interval import paced
 from rosterd.policy.inputs import EndpointHistory
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
-from rosterd.reconcile.planning.outcome import Outcome, next_decision
+from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.system.event_loop import LongSteps
 
@@ -238,10 +238,13 @@ class Decider:
             self._history = self._history.after(self._served_in_history, self.served, max_hold_s, now)
             self._served_in_history = self.served
 
-    async def proven(self, outcome: Outcome, now: float) -> Outcome | None:
+    async def goal(self, outcome: Outcome, now: float) -> Goal:
+        if self._rollout.is_on_trial(outcome.revision):
+            return Goal(outcome, is_on_trial=True, fallback=await self._fallback(outcome, now))
+        return Goal(outcome)
+
+    async def _fallback(self, outcome: Outcome, now: float) -> Outcome | None:
         """Return the desired state by the last good revision; None if its template fails with these members."""
-        if not self._rollout.is_on_trial(outcome.revision):
-            return outcome
         good = self._rollout.last_good_or_candidate.beside(self._membership.balancers, self.own_address)
         last = self._last_good_outcome
         own = good.listens_at(self._own_addresses)

@@ -3,9 +3,6 @@
 The loop is level-triggered. A wake-up carries no data: each pass works from the agent's newest member list and from
 what HAProxy reports. A plan is one step, and HAProxy is read back after it, so a lost event, a failed command or a
 restart of either side needs no special handling: the next pass finds the difference.
-
-While an edit of settings or template is on trial, a pass has two desired states: `outcome` by the candidate, and
-`proven` by the last good revision. At all other times they are the same object.
 """
 
 from __future__ import annotations
@@ -15,7 +12,7 @@ import os
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -41,7 +38,7 @@ from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
 from rosterd.reconcile.observer import MIN_SERVERS, AgentListener, Observer, PollSchedule
 from rosterd.reconcile.overdue_checks import OverdueChecks
 from rosterd.reconcile.planning.diff import is_settled
-from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
@@ -177,9 +174,9 @@ class Reconciler:
             self.deployer.cancel_reload()
             return
         await self.certificates.prepare(outcome.revision.settings)
-        proven = await self._commit(outcome, now)
-        planned = await self._plan(outcome, proven, now)
-        await self._apply(planned, outcome, proven)
+        goal = await self._commit(outcome, now)
+        planned = await self._plan(goal, now)
+        await self._apply(planned, goal)
 
     # --- observe ---------------------------------------------------------------------------------------------------
 
@@ -279,22 +276,22 @@ class Reconciler:
             return False  # nothing is known that could improve on the file
         return self._startup.has_waited_enough(now)
 
-    async def _commit(self, outcome: Outcome, now: float) -> Outcome | None:
-        """Remember and return the desired state by the last good revision: a candidate may yet be rejected."""
-        proven = await self.decider.proven(outcome, now)
-        if proven is not None:
+    async def _commit(self, outcome: Outcome, now: float) -> Goal:
+        """Return the goal of the pass, and remember only what is proven: an edit on trial may yet be rejected."""
+        goal = await self.decider.goal(outcome, now)
+        if (proven := goal.proven) is not None:
             self.decider.commit(proven)
             self.observer.note_desired(proven)
             self._deps.record(proven, now)
-        return proven
+        return goal
 
     # --- plan ------------------------------------------------------------------------------------------------------
 
-    async def _plan(self, outcome: Outcome, proven: Outcome | None, now: float) -> Planned:
+    async def _plan(self, goal: Goal, now: float) -> Planned:
         running, before = self.haproxy.running, self.planner.planned
         if running is not None and not self.planner.knows_config_of(running):
             on_disk, good = self.deployer.config_on_disk(), self.deployer.last_good_config()
-            learn = partial(self.planner.learn_config, outcome.desired, running, on_disk=on_disk, good=good)
+            learn = partial(self.planner.learn_config, goal.outcome.desired, running, on_disk=on_disk, good=good)
             await self._steps.run(learn, sum(map(len, running.backends.values())))
         worker = WorkerState(
             running=running,
@@ -307,35 +304,40 @@ class Reconciler:
             lost_checks=self.overdue.take_lost(),
         )
         if not worker.by_reload:  # a reload can only set the configured weights
-            outcome, proven = await self._weigh(outcome, proven, now)
-        planned = await self._steps.run(partial(self.planner.plan, outcome, proven, worker, now))
+            goal = await self._weigh(goal, now)
+            self._follow_weights(now)
+        planned = await self._steps.run(partial(self.planner.plan, goal, worker, now))
         self._journal.planned(planned.plan)
         log_not_applied(before, planned)
         has_cause = worker.certificate or worker.lost_checks
-        if planned.plan is not None and self.planner.is_drift(planned, outcome.desired) and not has_cause:
+        if planned.plan is not None and self.planner.is_drift(planned, goal.outcome.desired) and not has_cause:
             log_drift(planned.plan)
         return planned
 
-    async def _weigh(self, outcome: Outcome, proven: Outcome | None, now: float) -> tuple[Outcome, Outcome | None]:
-        """Apply effective weights to both desired states, and schedule the polls that the weights depend on."""
-        weighting, is_candidate = self.weighting, proven is not None and proven is not outcome
-        weighted = await self._steps.run(partial(weighting.applied, outcome, now, is_candidate=is_candidate))
-        if proven is not None:
-            proven = weighting.applied(proven, now) if is_candidate else weighted
+    async def _weigh(self, goal: Goal, now: float) -> Goal:
+        """Return the goal with effective weights. An edit with a fallback gets a preview, which leaves no trace."""
+        weighting = self.weighting
+        if goal.fallback is None:
+            return replace(goal, outcome=await self._steps.run(partial(weighting.advance, goal.outcome, now)))
+        edited = await self._steps.run(partial(weighting.preview, goal.outcome, now))
+        return replace(goal, outcome=edited, fallback=weighting.advance(goal.fallback, now))
+
+    def _follow_weights(self, now: float) -> None:
+        """Log how the weights have changed, and schedule the polls that they depend on."""
+        weighting = self.weighting
         weighting.log_changes()
         self.observer.note_parked(weighting.parked)
         if now < weighting.watch_until:
             self.polls.request_within(WATCH_EVERY_S, self._clock())
         elif (within_s := weighting.next_poll_s(now)) is not None:
             self.polls.request_in_quiet(within_s, self.haproxy.running, self._clock())
-        return weighted, proven
 
     # --- apply -----------------------------------------------------------------------------------------------------
 
-    async def _apply(self, planned: Planned, outcome: Outcome, proven: Outcome | None) -> None:
-        plan, deployer = planned.plan, self.deployer
+    async def _apply(self, planned: Planned, goal: Goal) -> None:
+        plan, outcome, deployer = planned.plan, goal.outcome, self.deployer
         if isinstance(plan, Reload):
-            await self._work_toward_reload(plan, planned.meanwhile, outcome, proven)
+            await self._work_toward_reload(plan, planned.meanwhile, goal)
             return
         deployer.cancel_reload()
         if plan is None:  # HAProxy is away, and will start from the file
@@ -353,7 +355,7 @@ class Reconciler:
             await self._update_servers(plan, outcome.desired)
             if is_settled(plan):
                 await self._on_converged(planned, outcome)
-            if proven is outcome:
+            if not goal.is_on_trial:
                 await deployer.write_soon(outcome)
 
     async def _update_servers(self, step: Runtime | Reload, desired: Desired) -> None:
@@ -389,8 +391,9 @@ class Reconciler:
             self.polls.expect_effect()
             self.wakeup.set()
 
-    async def _work_toward_reload(self, plan: Reload, step: Plan, outcome: Outcome, proven: Outcome | None) -> None:
+    async def _work_toward_reload(self, plan: Reload, step: Plan, goal: Goal) -> None:
         """Reload once that is due, which may take minutes. Until then, `step` keeps the last good revision current."""
+        outcome, proven = goal.outcome, goal.proven
         is_first = not self._startup.is_complete and self.agent.snapshot is not None
         self.deployer.request_reload(outcome.desired, at_once=is_first or self.rollout.goes_back)
         if proven is not None and (running := self.haproxy.running) is not None:
@@ -528,8 +531,9 @@ class Reconciler:
         outcome = self.decider.outcome
         if outcome is None or not self.deployer.is_write_pending:
             return
-        if proven := await self.decider.proven(outcome, self._clock()):
-            await self.deployer.write_now(proven, is_last_chance=True)
+        goal = await self.decider.goal(outcome, self._clock())
+        if goal.proven is not None:
+            await self.deployer.write_now(goal.proven, is_last_chance=True)
 
     # --- for the rest of the daemon --------------------------------------------------------------------------------
 

@@ -81,19 +81,25 @@ class Weighting:
         self._logged: Mapping[str, Weights] = {}
         self._cache = _WeightedCache()
 
-    def applied(self, outcome: Outcome, now: float, *, is_candidate: bool = False) -> Outcome:
-        """Return the outcome with effective weights. The result for a candidate is not kept: it may be rejected."""
-        desired, found = outcome.desired, dict[str, Weights]()
-        if outcome.revision.is_adjusted:
-            found = {
-                facts.service.name: weigh(facts, self.weights.get(facts.service.name), now)
-                for facts in self._facts(outcome)
-            }
-        if not is_candidate:
-            self._watch(found, now)
-            self.weights = found
+    def advance(self, outcome: Outcome, now: float) -> Outcome:
+        """Return the outcome with effective weights, and keep them: the next ones build on them."""
+        found = self._weights_of(outcome, now)
+        self._watch(found, now)
+        self.weights = found
+        return self._weighted(outcome, found)
+
+    def preview(self, outcome: Outcome, now: float) -> Outcome:
+        """Return the outcome with effective weights, without keeping them."""
+        return self._weighted(outcome, self._weights_of(outcome, now))
+
+    def _weights_of(self, outcome: Outcome, now: float) -> Mapping[str, Weights]:
+        facts = self._facts(outcome) if outcome.revision.is_adjusted else ()
+        return {each.service.name: weigh(each, self.weights.get(each.service.name), now) for each in facts}
+
+    def _weighted(self, outcome: Outcome, found: Mapping[str, Weights]) -> Outcome:
         if not found:
             return outcome
+        desired = outcome.desired
         backends = tuple(found[each.service].backend if each.service in found else each for each in desired.backends)
         forced = frozenset((service, name) for service, each in found.items() for name in each.panic_mode.forced)
         return outcome.with_desired(self._cache.get(desired, backends, forced))

@@ -52,11 +52,11 @@ def service_with_failures(service: ServiceSettings, servers: int, failing: int) 
     )
     running = Running("3.0", 1, outcome.desired.structure, {"nodes": found}, {})
     haproxy.see(running, 0.0)
-    weighting.applied(outcome, 10.0)
+    weighting.advance(outcome, 10.0)
     assert weighting.watch_until == 0.0
     failed = {name: replace(found[name], up=False, check_failure=ERROR) for name in list(found)[:failing]}
     haproxy.see(replace(running, backends={"nodes": {**found, **failed}}), 1.0)
-    weighting.applied(outcome, 11.0)
+    weighting.advance(outcome, 11.0)
     return weighting, outcome
 
 
@@ -87,7 +87,7 @@ def test_servers_whose_checks_are_ignored_keep_their_weights() -> None:
 def test_rejected_candidate_does_not_end_panic_mode() -> None:
     weighting, _ = service_with_failures(ServiceSettings(name="nodes", panic_ratio=0.5), 4, failing=4)
     _, candidate = service_with_failures(ServiceSettings(name="nodes"), 4, failing=0)
-    assert weighting.applied(candidate, 12.0, is_candidate=True) is candidate
+    assert weighting.preview(candidate, 12.0) is candidate
     assert weighting.weights["nodes"].panic_mode.is_on
 
 
@@ -105,7 +105,7 @@ def test_many_ejected_servers_are_one_event_and_so_is_their_return() -> None:
     with capture_logs() as logs:
         for outliers in (out, out, {}):
             weighting.outliers.found = {"nodes": Outliers(out=outliers)}
-            weighting.applied(outcome, 12.0)
+            weighting.advance(outcome, 12.0)
             weighting.log_changes()
     assert [(line["event"], line["servers_total"], len(line["names"])) for line in logs] == [
         ("servers.ejected", 30, 20),

@@ -80,6 +80,24 @@ class Outcome:
         return not self.decision.held and not self.decision.guard and served == self.decision.lines
 
 
+@dataclass(frozen=True, slots=True)
+class Goal:
+    """What a pass works toward: `outcome`, by the revision in force.
+
+    While that is an edit on trial, `fallback` is the outcome by the last good revision, unless its template fails with
+    these members.
+    """
+
+    outcome: Outcome
+    is_on_trial: bool = False
+    fallback: Outcome | None = None
+
+    @property
+    def proven(self) -> Outcome | None:
+        """The outcome that no rejection can undo."""
+        return self.fallback if self.is_on_trial else self.outcome
+
+
 def next_decision(
     table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
 ) -> tuple[Decision, Desired | None]:

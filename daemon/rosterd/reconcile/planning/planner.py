@@ -51,7 +51,7 @@ from rosterd.reconcile.planning.diff import (
     structure_reasons,
     without_manual_drains,
 )
-from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
@@ -365,14 +365,14 @@ class Planner:
         if on_disk == desired.text:  # it lacks only what is set at run time, such as the weights of zones
             self._converged = None
 
-    def plan(self, outcome: Outcome, proven: Outcome | None, worker: WorkerState, now: float) -> Planned:
-        on_trial = proven is not outcome and not self._rollout.goes_back
+    def plan(self, goal: Goal, worker: WorkerState, now: float) -> Planned:
+        outcome, on_trial = goal.outcome, goal.is_on_trial and not self._rollout.goes_back
         if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):
             self._note_transitions(outcome, worker.running, now)
         planned = next_plan(self._inputs(outcome, worker, now, on_trial=on_trial))
         self.transitions.note_plan(planned.plan)
-        if isinstance(planned.plan, Reload) and proven is not None:
-            meanwhile = planned.plan if proven is outcome else self._meanwhile(proven, worker, now)
+        if isinstance(planned.plan, Reload):
+            meanwhile = self._meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
             planned = replace(planned, meanwhile=meanwhile)
         self.planned = planned
         return planned
@@ -405,12 +405,12 @@ class Planner:
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
         return f"it still differs: {details}" if left else ""
 
-    def _meanwhile(self, proven: Outcome, worker: WorkerState, now: float) -> Plan:
+    def _meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Plan:
         """Return the plan by the last good revision while a candidate waits for its reload."""
-        if worker.running is None:
+        if fallback is None or worker.running is None:
             return Nothing()
-        self._note_transitions(proven, worker.running, now)
-        plan = next_plan(self._inputs(proven, worker, now, on_trial=False)).plan or Nothing()
+        self._note_transitions(fallback, worker.running, now)
+        plan = next_plan(self._inputs(fallback, worker, now, on_trial=False)).plan or Nothing()
         self.transitions.note_plan(plan)
         return plan
 

@@ -26,7 +26,7 @@ from rosterd.model import (
 )
 from rosterd.policy import PolicyInput
 from rosterd.reconcile.planning.diff import state_in_haproxy
-from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.state import Membership
 from rosterd.settings import ProxySettings, Settings
@@ -77,7 +77,11 @@ class Turns:
 
     def plan(self, wanted: Outcome, running: Running | None, now: float = 0.0, **worker: object) -> Planned:
         """Return the plan where the settings and template in force are proven."""
-        return self.inputs.plan(wanted, wanted, WorkerState(running=running, **worker), now)  # type: ignore[arg-type]
+        return self.inputs.plan(Goal(wanted), WorkerState(running=running, **worker), now)  # type: ignore[arg-type]
+
+
+def on_trial(candidate: Outcome, fallback: Outcome | None) -> Goal:
+    return Goal(candidate, is_on_trial=True, fallback=fallback)
 
 
 def reasons(plan: Plan | None) -> list[str]:
@@ -136,7 +140,7 @@ def test_candidate_waits_for_its_reload_while_members_are_served_by_the_proven_b
     """The proven blueprint adds the server of the new member, and servers that leave are noted for it."""
     turns = Turns(EDITED, USUAL).reloaded(outcome(1))
     candidate, proven = outcome(2, blueprint=EDITED), outcome(2)
-    planned = turns.inputs.plan(candidate, proven, WorkerState(running=runs(outcome(1))), 5.0)
+    planned = turns.inputs.plan(on_trial(candidate, proven), WorkerState(running=runs(outcome(1))), 5.0)
     assert isinstance(planned.plan, Reload)
     assert planned.plan.actions == ()
     assert isinstance(planned.meanwhile, Runtime)
@@ -147,7 +151,9 @@ def test_candidate_waits_for_its_reload_while_members_are_served_by_the_proven_b
 
 def test_nothing_is_done_meanwhile_without_a_proven_blueprint() -> None:
     turns = Turns(EDITED, USUAL).reloaded(outcome(1))
-    planned = turns.inputs.plan(outcome(2, blueprint=EDITED), None, WorkerState(running=runs(outcome(1))), 5.0)
+    planned = turns.inputs.plan(
+        on_trial(outcome(2, blueprint=EDITED), None), WorkerState(running=runs(outcome(1))), 5.0
+    )
     assert isinstance(planned.plan, Reload)
     assert planned.meanwhile == Nothing()
     assert turns.transitions.departed == {}
@@ -165,7 +171,9 @@ def test_servers_of_a_proven_blueprint_do_not_wait_for_its_reload() -> None:
 def test_candidate_that_needs_no_reload_is_planned_as_usual() -> None:
     """An edit of the settings may leave the text as it is. Servers that leave are noted."""
     turns = Turns(USUAL, EDITED).reloaded(outcome(1))
-    planned = turns.inputs.plan(outcome(), outcome(blueprint=EDITED), WorkerState(running=runs(outcome(1))), 5.0)
+    planned = turns.inputs.plan(
+        on_trial(outcome(), outcome(blueprint=EDITED)), WorkerState(running=runs(outcome(1))), 5.0
+    )
     assert isinstance(planned.plan, Runtime)
     assert planned.plan.actions == (SetWeight("nodes", "web-1", 0),)
     assert planned.meanwhile == Nothing()
@@ -188,7 +196,7 @@ def test_silent_worker_is_replaced_for_the_reason_that_is_given() -> None:
     """No action is possible before the reload, because the worker does not answer."""
     turns = Turns(EDITED, USUAL)
     worker = WorkerState(running=None, silence="it hangs")
-    planned = turns.inputs.plan(outcome(1, blueprint=EDITED), outcome(1), worker, 0.0)
+    planned = turns.inputs.plan(on_trial(outcome(1, blueprint=EDITED), outcome(1)), worker, 0.0)
     assert (reasons(planned.plan), planned.meanwhile) == (["it hangs"], Nothing())
 
 
