@@ -1,11 +1,14 @@
-"""The rollout of an edit: candidate, last known good revision, rejection and probation. Pure.
+"""The state of the newest edit of settings and template, and the last known good revision. Pure.
 
-- A candidate is proven when HAProxy is seen to run it or, before any HAProxy runs, when `haproxy -c` accepts it.
-- It is rejected when `haproxy -c` refuses it or its reload has no effect, and then not retried until it is edited. The
-  last known good revision stays applied, also over later changes of membership.
-- A candidate whose reload failed is shelved and retried later.
-- HAProxy must not start from a revision that passes `haproxy -c` and that it has failed with.
-- Without a last known good revision the daemon uses the candidate: there is nothing better.
+| event | next state |
+|---|---|
+| the files are edited | `OnTrial` |
+| HAProxy is seen to run it, or before any HAProxy runs, `haproxy -c` accepts it | `Applied`, with a `Probation` |
+| its reload fails | still `OnTrial`, but shelved until a retry |
+| HAProxy refuses it, its reload has no effect, or it fails its probation | `Rejected` |
+| the files are back to the last known good revision | `Applied` |
+
+Files with a mistake make no revision. They leave the state as it is, and their error hides that of the state.
 """
 
 from __future__ import annotations
@@ -14,30 +17,80 @@ from dataclasses import dataclass
 
 from rosterd.config.revision import ConfigRevision
 
+MIN_LIFE_S = 10.0
+MAX_SHORT_LIVES = 2
+
+LOOK_EVERY_S = 0.2
+"""The poll interval during the probation: a supervisor may restart HAProxy within a longer one."""
+
+
+class Applied:
+    """No edit is pending: the last known good revision is the newest one."""
+
+
+@dataclass(slots=True)
+class OnTrial:
+    """The edit is the candidate. Without a last known good revision it cannot fail: there is nothing better."""
+
+    revision: ConfigRevision
+    earlier_error: str = ""
+    """The error of the edit before it, which only a proof shows to be corrected."""
+    error: str = ""
+    shelved_until: float | None = None
+
+
+@dataclass(slots=True)
+class Rejected:
+    """The last known good revision stays applied, also over later changes of membership."""
+
+    revision: ConfigRevision | None
+    """What is not tried again. None after another edit or a forced read, so that it gets a new trial and log event."""
+    error: str
+
+
+@dataclass(slots=True)
+class Probation:
+    """HAProxy has yet to stay alive with the last known good revision. The next edit may be on trial meanwhile.
+
+    A reload only proves that HAProxy starts. A Lua script or the first request may still crash it, and its
+    supervisor then restarts it from the same file forever. `MAX_SHORT_LIVES` exits, each within `MIN_LIFE_S` of a
+    start, withdraw the edit; one proves nothing, since an operator may restart HAProxy. A longer run ends the
+    probation.
+    """
+
+    replaced: ConfigRevision
+    alive_since: float | None
+    short_lives: int = 0
+
 
 class Rollout:
-    """The revision applied, and at most one newer candidate."""
+    """The only writer of an edit's state. `Edits` reports what the files hold, and the loop what HAProxy does."""
 
     def __init__(self, candidate: ConfigRevision, good: ConfigRevision | None) -> None:
         """Start with a candidate, and the last known good revision from before a restart, if there is one."""
         self.last_good = good if good != candidate else None
-        self.candidate: ConfigRevision | None = candidate
-        self.rejected: ConfigRevision | None = None
+        self.state: Applied | OnTrial | Rejected = OnTrial(candidate)
+        self.probation: Probation | None = None
         self.goes_back = False
         """True if HAProxy runs a rejected candidate, and has to return to the last known good revision."""
-        self._edit_error = ""
-        self._candidate_error = ""
-        self._earlier_error = ""
-        self._shelved_until: float | None = None
+        self._files_error = ""
         self._unfit: ConfigRevision | None = None
 
     @property
-    def error(self) -> str:
-        """The reason why the newest edit is not applied; empty if it is.
+    def candidate(self) -> ConfigRevision | None:
+        return self.state.revision if isinstance(self.state, OnTrial) else None
 
-        While an edit that follows a broken one is on trial, this is still the error of the broken one.
-        """
-        return self._edit_error or self._candidate_error or self._earlier_error
+    @property
+    def rejected(self) -> ConfigRevision | None:
+        return self.state.revision if isinstance(self.state, Rejected) else None
+
+    @property
+    def error(self) -> str:
+        """The reason why the newest edit is not applied; empty if it is."""
+        state = self.state
+        if self._files_error or isinstance(state, Applied):
+            return self._files_error
+        return (state.error or state.earlier_error) if isinstance(state, OnTrial) else state.error
 
     @property
     def newest(self) -> ConfigRevision:
@@ -55,80 +108,68 @@ class Rollout:
     @property
     def retry_at(self) -> float | None:
         """The time at which a shelved candidate is retried; None without one."""
-        return self._shelved_until
+        return self.state.shelved_until if isinstance(self.state, OnTrial) else None
 
     def in_force(self, now: float) -> ConfigRevision:
         """Return the revision to render with."""
-        if self.candidate is None or self._is_shelved(now):
-            return self.last_good_or_candidate
-        return self.candidate
-
-    def propose(self, revision: ConfigRevision) -> None:
-        """Make an edit the new candidate; an edit back to the last known good revision ends the candidate."""
-        self.rejected = None  # a later edit back to it is a new edit, so the daemon logs its error again
-        is_good = revision == self.last_good
-        self._earlier_error = "" if is_good else self.error
-        self._edit_error = self._candidate_error = ""
-        self._shelved_until = None
-        self.candidate = None if is_good else revision
-
-    def prove(self, revision: ConfigRevision) -> None:
-        """Make a revision that HAProxy is proven to run the last known good one."""
-        self.last_good = revision
-        if self.candidate == revision:
-            self.candidate = None
-            self._candidate_error = self._earlier_error = ""
-            self._shelved_until = None
-
-    def refuse(self, error: str) -> None:
-        """Note the error of an edit that makes no candidate."""
-        self.rejected = None  # an edit that was rejected earlier is no longer the newest one
-        self._edit_error = error
-        self._earlier_error = ""
-
-    def confirm(self, revision: ConfigRevision) -> None:
-        """Note that the files are back to known contents, which undoes a mistake made since."""
-        self._edit_error = ""
-        if revision != self.rejected:
-            self.rejected = None  # that edit was undone; if it is made again, the daemon logs its error again
-        if self.candidate is None and revision == self.last_good:
-            self._candidate_error = self._earlier_error = ""
-
-    def retry(self) -> None:
-        """Forget earlier failures: what rejected and shelved edits lacked may exist now."""
-        self.rejected = None
-        self._shelved_until = None
-
-    def reject(self, revision: ConfigRevision, error: str) -> None:
-        """Note that HAProxy rejects a revision. It stays the candidate if there is no last known good one."""
-        self.rejected = revision
-        self._candidate_error = error
-        self._earlier_error = ""
-        if self.is_on_trial(revision):
-            self.candidate = None
-            self._shelved_until = None
-
-    def withdraw(self, replaced: ConfigRevision, error: str) -> None:
-        """Reject the last known good revision after all, and return to the one that it replaced."""
-        failed, self.last_good = self.last_good, replaced
-        if self.candidate is None:
-            self.rejected = self._unfit = failed
-            self._candidate_error = error
+        is_shelved = self.retry_at is not None and now < self.retry_at
+        return self.last_good_or_candidate if is_shelved else self.newest
 
     def is_on_trial(self, revision: ConfigRevision) -> bool:
         """True if this is the candidate, and a last known good revision can replace it."""
         return self.last_good is not None and self.candidate == revision
 
-    def shelve(self, revision: ConfigRevision, until: float, error: str) -> None:
-        """Note that a reload with this candidate failed: the last known good revision is applied until `until`."""
-        if self.is_on_trial(revision):
-            self._shelved_until = until
-            self._candidate_error = error
-            self._earlier_error = ""
-
     def is_fit(self, revision: ConfigRevision) -> bool:
-        """True if HAProxy may start from the texts of this revision."""
+        """False if HAProxy must not start from this revision: it has failed with it, whatever `haproxy -c` says."""
         return revision != self._unfit
+
+    # --- what the files hold ---------------------------------------------------------------------------------------
+
+    def propose(self, revision: ConfigRevision) -> None:
+        """Note an edit that makes a new revision."""
+        self.state = Applied() if revision == self.last_good else OnTrial(revision, earlier_error=self.error)
+        self._files_error = ""
+
+    def refuse(self, error: str) -> None:
+        """Note an edit with a mistake."""
+        self._files_error = error
+        if isinstance(self.state, OnTrial):
+            self.state.earlier_error = ""
+        elif isinstance(self.state, Rejected):
+            self.state.revision = None
+
+    def confirm(self, revision: ConfigRevision) -> None:
+        """Note that the files are back to the newest or the rejected revision, which undoes a mistake made since."""
+        self._files_error = ""
+        if isinstance(self.state, Rejected) and revision == self.last_good:
+            self.state = Applied()
+
+    def retry(self) -> None:
+        """Forget earlier failures: what rejected and shelved edits lacked may exist now."""
+        if isinstance(self.state, OnTrial):
+            self.state.shelved_until = None
+        elif isinstance(self.state, Rejected):
+            self.state.revision = None
+
+    # --- what HAProxy does -----------------------------------------------------------------------------------------
+
+    def prove(self, revision: ConfigRevision, now: float) -> None:
+        """Make a revision that HAProxy is proven to run the last known good one; on probation if it replaces one."""
+        if self.last_good is not None and self.last_good != revision:
+            self.probation = Probation(self.last_good, alive_since=now)
+        self.last_good = revision
+        if self.candidate == revision:
+            self.state = Applied()
+
+    def reject(self, revision: ConfigRevision, error: str) -> None:
+        """End the trial of this revision."""
+        if self.is_on_trial(revision):
+            self.state = Rejected(revision, error)
+
+    def shelve(self, revision: ConfigRevision, until: float, error: str) -> None:
+        """Interrupt the trial of this revision: the last known good one is in force until `until`."""
+        if self.is_on_trial(revision):
+            self.state = OnTrial(revision, error=error, shelved_until=until)
 
     def note_unfit(self, revision: ConfigRevision) -> None:
         """Note that HAProxy failed with this revision. The last known good one is not at fault."""
@@ -144,51 +185,31 @@ class Rollout:
         """Note that HAProxy was reloaded for this revision, and runs something else."""
         self.goes_back = self.is_on_trial(revision)
 
-    def _is_shelved(self, now: float) -> bool:
-        return self.last_good is not None and self._shelved_until is not None and now < self._shelved_until
-
-
-MIN_LIFE_S = 10.0
-MAX_SHORT_LIVES = 2
-
-LOOK_EVERY_S = 0.2
-"""The poll interval during the probation: a supervisor may restart HAProxy within a longer one."""
-
-
-@dataclass(slots=True)
-class Probation:
-    """Watches whether HAProxy stays alive with the last edit; `replaced` is the revision before it, or None.
-
-    A reload only proves that HAProxy starts. A Lua script or the first request may still crash it, and its
-    supervisor then restarts it from the same file forever. `MAX_SHORT_LIVES` exits, each within `MIN_LIFE_S` of a
-    start, withdraw the edit; one proves nothing, since an operator may restart HAProxy. A longer run ends the
-    probation.
-    """
-
-    replaced: ConfigRevision | None = None
-    _alive_since: float | None = None
-    _short_lives: int = 0
-
-    def begin(self, replaced: ConfigRevision | None, now: float) -> None:
-        """Note that HAProxy was reloaded for an edit."""
-        self.replaced, self._short_lives, self._alive_since = replaced, 0, now
-
     def note_alive(self, now: float) -> None:
         """Note that HAProxy answers."""
-        if self._alive_since is None:
-            self._alive_since = now
-        elif now >= self._alive_since + MIN_LIFE_S:
-            self.replaced = None
+        if (probation := self.probation) is None:
+            return
+        if probation.alive_since is None:
+            probation.alive_since = now
+        elif now >= probation.alive_since + MIN_LIFE_S:
+            self.probation = None
 
-    def note_end(self, now: float) -> ConfigRevision | None:
-        """Note that HAProxy has exited; return the replaced revision if the edit has to be withdrawn."""
-        since, self._alive_since = self._alive_since, None
-        if since is None:
+    def note_exit(self, now: float) -> ConfigRevision | None:
+        """Note that HAProxy has exited. If that fails the probation, return the revision for `withdraw`."""
+        if (probation := self.probation) is None or probation.alive_since is None:
             return None
-        if now >= since + MIN_LIFE_S:
-            self.replaced = None
-        self._short_lives += 1
-        if self._short_lives < MAX_SHORT_LIVES:
+        if now >= probation.alive_since + MIN_LIFE_S:
+            self.probation = None
             return None
-        replaced, self.replaced = self.replaced, None
-        return replaced
+        probation.alive_since = None
+        probation.short_lives += 1
+        if probation.short_lives < MAX_SHORT_LIVES:
+            return None
+        self.probation = None
+        return probation.replaced
+
+    def withdraw(self, replaced: ConfigRevision, error: str) -> None:
+        """Reject the last known good revision after all, and return to the one that it replaced."""
+        failed, self.last_good = self.last_good, replaced
+        if not isinstance(self.state, OnTrial):
+            self.state, self._unfit = Rejected(failed, error), failed

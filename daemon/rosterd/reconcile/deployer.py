@@ -20,7 +20,7 @@ import structlog
 
 from rosterd.config.edits import KEPT
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, Probation, Rollout
+from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, Rollout
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
@@ -71,7 +71,7 @@ class _Job(Debounce):
 
 
 class ConfigDeployer:
-    """The one owner of the configuration file, of reloads, and of the verdict on a candidate."""
+    """The one owner of the configuration file and of reloads. It tells the rollout how a candidate fares."""
 
     def __init__(
         self,
@@ -107,8 +107,8 @@ class ConfigDeployer:
         self._reload = _Job(clock())
         self._is_postponed = False
 
-        self._probation = Probation()
         self._validated: ConfigRevision | None = None
+        """The last candidate that passed `haproxy -c`, which is too slow to run in each pass."""
 
         self.error = ""
         """Why the active revision cannot be deployed; empty if it can. A candidate's error is in the rollout."""
@@ -198,7 +198,7 @@ class ConfigDeployer:
             job.cancel()
             if self._rollout.last_good is None and not self._installer.has_good:
                 # No HAProxy has run anything yet, so passing `haproxy -c` is the best proof available.
-                self._rollout.prove(outcome.revision)
+                self._rollout.prove(outcome.revision, self._clock())
 
     def keep_as_good(self, desired: Desired) -> None:
         """Save what HAProxy is seen to run as the last good configuration, once the file holds it."""
@@ -386,21 +386,9 @@ class ConfigDeployer:
             self._validated = revision
         return True
 
-    def promote(self, revision: ConfigRevision) -> None:
-        """Make a revision that HAProxy is seen to run the last good one, on probation."""
-        self._probation.begin(self._rollout.last_good, self._clock())
-        self._rollout.prove(revision)
-
-    @property
-    def is_on_probation(self) -> bool:
-        return self._probation.replaced is not None
-
-    def on_haproxy_alive(self) -> None:
-        self._probation.note_alive(self._clock())
-
     async def on_haproxy_exit(self) -> None:
         """Roll back an edit with which HAProxy keeps exiting soon after its start."""
-        previous = self._probation.note_end(self._clock())
+        previous = self._rollout.note_exit(self._clock())
         if previous is None:
             return
         error = (

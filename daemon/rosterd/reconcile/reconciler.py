@@ -191,12 +191,12 @@ class Reconciler:
 
     async def _poll_haproxy(self) -> None:
         interval_s = self.rollout.newest.settings.proxy.observe_interval_s
-        if self.deployer.is_on_probation:
+        if self.rollout.probation is not None:
             interval_s = min(interval_s, LOOK_EVERY_S)
         with self._logging_overrides():
             running = await self.observer.poll(interval_s)
         if running is not None:
-            self.deployer.on_haproxy_alive()
+            self.rollout.note_alive(self._clock())
             await self._follow_checks(running)
         elif self.observer.has_exited:
             await self.deployer.on_haproxy_exit()
@@ -454,7 +454,7 @@ class Reconciler:
 
     async def _prove(self, outcome: Outcome) -> None:
         if outcome.revision != self.rollout.last_good:
-            self.deployer.promote(outcome.revision)
+            self.rollout.prove(outcome.revision, self._clock())
             self.decider.commit(outcome)
         await self._deps.good_template.keep(outcome.revision.template)
 

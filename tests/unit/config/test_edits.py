@@ -44,7 +44,7 @@ class Editor:
         text = self.sources.template_files()
         self.good = blueprint_of(self.sources.settings(), text.template())
         self.rollout = Rollout(self.good, None)
-        self.rollout.prove(self.good)
+        self.rollout.prove(self.good, 0.0)
         self.edits = Edits(self.rollout, self.sources, text, self.watch, combine_in_process, lambda: self.now)
 
     def watch(self, files: Iterable[Path]) -> None:
@@ -124,7 +124,7 @@ async def test_changed_settings_and_removed_services_are_logged(editor: Editor) 
     services = '[[services]]\nname = "shop"\n[[services]]\nname = "nodes"\nhosts = ["nodes.example"]\n'
     editor.write(editor.settings, services)
     assert await editor.settle()
-    editor.rollout.prove(editor.rollout.newest)
+    editor.rollout.prove(editor.rollout.newest, 0.0)
     with capture_logs() as logs:
         editor.write(editor.settings, '[policy]\nhold_s = 7.0\n[[services]]\nname = "shop"\n')
         assert await editor.settle()
@@ -256,7 +256,7 @@ async def test_unreadable_files_are_an_error_until_they_can_be_read(editor: Edit
     assert not editor.edits.are_under_way
     editor.file_error = None
     assert await editor.settle()
-    editor.rollout.prove(editor.rollout.newest)
+    editor.rollout.prove(editor.rollout.newest, 0.0)
     assert editor.rollout.error == ""
 
 

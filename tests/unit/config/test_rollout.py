@@ -28,7 +28,7 @@ A, B, C = map(blueprint, "abc")
 def proven() -> Rollout:
     """Return a rollout with A in force and no candidate."""
     rollout = Rollout(A, None)
-    rollout.prove(A)
+    rollout.prove(A, 0.0)
     return rollout
 
 
@@ -54,7 +54,7 @@ class TestStart:
         """HAProxy itself may be the cause, and there is nothing else to use."""
         rollout = Rollout(A, None)
         rollout.reject(A, "refused")
-        assert (rollout.in_force(0), rollout.newest, rollout.error) == (A, A, "refused")
+        assert (rollout.in_force(0), rollout.newest, rollout.rejected) == (A, A, None)
 
     def test_candidate_without_a_good_blueprint_cannot_be_shelved(self) -> None:
         """There is no blueprint to use meanwhile."""
@@ -77,7 +77,7 @@ class TestEdit:
         """It is no longer a candidate."""
         rollout = proven()
         rollout.propose(B)
-        rollout.prove(B)
+        rollout.prove(B, 0.0)
         assert (rollout.in_force(0), rollout.last_good, rollout.candidate) == (B, B, None)
 
     def test_return_to_the_good_blueprint_ends_the_candidate(self) -> None:
@@ -99,7 +99,7 @@ class TestEdit:
         rollout = proven()
         rollout.propose(B)
         rollout.propose(C)
-        rollout.prove(B)
+        rollout.prove(B, 0.0)
         assert (rollout.last_good, rollout.candidate, rollout.in_force(0)) == (B, C, C)
 
 
@@ -122,7 +122,7 @@ class TestRejected:
         rollout.reject(B, "refused")
         rollout.propose(C)
         assert (rollout.in_force(0), rollout.error) == (C, "refused")
-        rollout.prove(C)
+        rollout.prove(C, 0.0)
         assert rollout.error == ""
 
     def test_error_of_a_newer_edit_replaces_the_old_error(self) -> None:
@@ -139,7 +139,7 @@ class TestRejected:
         rollout.refuse("line 4")
         assert rollout.error == "line 4"
         rollout.confirm(C)
-        rollout.prove(C)
+        rollout.prove(C, 0.0)
         assert rollout.error == ""
 
     def test_return_to_a_rejected_edit_is_an_edit(self) -> None:
@@ -203,7 +203,7 @@ class TestShelved:
         rollout = proven()
         rollout.propose(B)
         rollout.shelve(B, until=10, error="the reload failed")
-        rollout.prove(B)
+        rollout.prove(B, 0.0)
         assert (rollout.in_force(0), rollout.retry_at, rollout.error) == (B, None, "")
 
     def test_proof_of_the_good_blueprint_keeps_the_candidate_shelved(self) -> None:
@@ -211,7 +211,7 @@ class TestShelved:
         rollout = proven()
         rollout.propose(B)
         rollout.shelve(B, until=10, error="the reload failed")
-        rollout.prove(A)
+        rollout.prove(A, 0.0)
         assert (rollout.in_force(9.9), rollout.in_force(10), rollout.retry_at) == (A, B, 10)
 
     def test_new_edit_replaces_the_shelved_candidate(self) -> None:
@@ -256,7 +256,7 @@ def test_a_blueprint_is_always_in_force(
             case ConfigRevision():
                 rollout.propose(step)
             case "prove":
-                rollout.prove(tried)
+                rollout.prove(tried, 0.0)
             case "reject":
                 rollout.reject(tried, "refused")
             case _:
@@ -279,7 +279,7 @@ class TestErrors:
         rollout.confirm(B)
         assert rollout.error == "the reload failed"
         rollout.refuse("the file is broken")
-        rollout.prove(B)
+        rollout.prove(B, 0.0)
         assert rollout.error == "the file is broken"
 
     def test_confirmed_good_blueprint_clears_the_error(self) -> None:

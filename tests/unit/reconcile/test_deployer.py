@@ -70,7 +70,7 @@ class Rig:
     def __init__(self, directory: Path) -> None:
         self.now = 100.0
         self.rollout = Rollout(GOOD.revision, None)
-        self.rollout.prove(GOOD.revision)
+        self.rollout.prove(GOOD.revision, 0.0)
         self.file, self.check = ConfigFile(directory / "haproxy.cfg", directory), ScriptedCheck()
         self.master = FailingMaster()
         self.deployer = ConfigDeployer(
