@@ -320,12 +320,12 @@ class _Change:
 
     def applied(self, lines: Iterable[str], changed: Mapping[str, str]) -> tuple[str, ...]:
         """Return the service's lines, which are ordered by name like its servers."""
-        servers, found = list(self.old.servers), list(lines)
-        for name in (*self.gone, *changed):
-            place = bisect_left(servers, name, key=attrgetter("name"))
-            is_there = place < len(servers) and servers[place].name == name
-            servers[place : place + is_there] = [self.new.by_name[name]] if name in changed else []
-            found[place : place + is_there] = [changed[name]] if name in changed else []
+        found, name_of = list(lines), attrgetter("name")
+        outdated = [name for name in (*self.gone, *changed) if name in self.old.by_name]
+        for name in sorted(outdated, reverse=True):  # from the end, so that the other lines keep their old places
+            del found[bisect_left(self.old.servers, name, key=name_of)]
+        for name in sorted(changed):  # from the start, so that the lines before it have their new places
+            found.insert(bisect_left(self.new.servers, name, key=name_of), changed[name])
         return tuple(found)
 
 
