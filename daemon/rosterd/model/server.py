@@ -78,8 +78,10 @@ class Backend:
         servers = list(self.servers)
         for name in (*gone, *changes):
             place = bisect_left(servers, name, key=attrgetter("name"))
-            is_there = place < len(servers) and servers[place].name == name
-            servers[place : place + is_there] = [changes[name]] if name in changes else []
+            if place < len(servers) and servers[place].name == name:
+                del servers[place]
+            if name in changes:
+                servers.insert(place, changes[name])
         return self._with_lines(replace(self, servers=tuple(servers)), with_changes(self.by_name, changes, gone))
 
     @staticmethod
