@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import NamedTuple
 
-from rosterd.model.running import WAIT_SERVER
 from tests.pairs.cluster import PREFIX, SERVER_NAME, ZONES
 
 SICK, STARTING, OPERATED, REMOTE = 0, 1, 2, 4
@@ -143,7 +142,7 @@ def _restart_node_agents(cluster, how):
             cluster.start_agent(node)
         names = {node.name for node in cluster.nodes}
         cluster.until(
-            lambda names=names: cluster.balancer.running_names() - {WAIT_SERVER, *cluster.static_servers} == names,
+            lambda names=names: cluster.balancer.running_names() - set(cluster.static_servers) == names,
             "the servers of the new agents",
         )
         cluster.until(lambda: all(row["up"] for row in cluster.rows().values()), "all servers to be up")

@@ -33,6 +33,7 @@ import psutil
 
 from compose.traffic.load import Load, LoadPlan, failures
 from rosterd.model import Running, RunningServer
+from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.worker import OBSERVE, parse_observation
 from tests.support import forked_rosterd
 from tests.support.forked_rosterd import ForkedProcess
@@ -561,8 +562,8 @@ class Balancer:
         return self.running().backends.get(service, {}).get(name)
 
     def running_names(self, service: str = "nodes") -> set[str]:
-        """Return the names of the servers that HAProxy runs."""
-        return set(self.running().backends.get(service, {}))
+        """Return the names of the servers that HAProxy runs, without the one behind which requests wait."""
+        return set(self.running().backends.get(service, {})) - {WAIT_SERVER}
 
     def file_identity(self) -> FileIdentity:
         """Return the file's inode and time, which each write changes."""
