@@ -17,6 +17,7 @@ import uvicorn
 from webapp.app import LONGEST_DELAY_MS, create_app
 from webapp.logs import log_to_stdout
 from webapp.networks import read_own_networks
+from webapp.protocol import WholeResponses
 from webapp.settings import WebappSettingsError, read_settings
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ async def serve(settings: WebappSettings) -> None:
         create_app(settings, asyncio.sleep),
         host=settings.address,
         port=settings.port,
+        http=WholeResponses,
         log_config=None,
         access_log=False,  # HAProxy's access log has all requests already, with their servers
         server_header=False,

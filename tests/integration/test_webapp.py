@@ -91,6 +91,17 @@ async def test_sigterm_finishes_running_requests_and_exits_0() -> None:
     assert process.returncode == 0
 
 
+async def test_head_and_body_arrive_together() -> None:
+    """So a kill, as in the demo, cannot leave half a response."""
+    address = free_address()
+    port = free_port(address)
+    async with running(address, port):
+        with socket.create_connection((address, port), TIMEOUT_S) as client:
+            for _ in range(200):
+                client.sendall(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
+                assert client.recv(65536).rstrip().endswith(b"}")
+
+
 async def test_health_check_is_answered_without_the_delay() -> None:
     """The check is a HEAD request."""
     address = free_address()
