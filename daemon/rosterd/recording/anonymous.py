@@ -37,7 +37,7 @@ from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.settings.servers import static_name
 from rosterd.settings.values import STORED
 
-HARMLESS_OF_SERVICE: Final = frozenset({"port", "weight", "min_servers", "max_servers", "sticky"})
+HARMLESS_OF_SERVICE: Final = frozenset({"port", "weight", "min_servers", "max_servers", "sticky", "canary_percent"})
 """Numbers and choices that decide which members serve. No free text belongs here."""
 
 _HARMLESS_OF_POLICY: Final = (bool, int, float)
@@ -193,6 +193,7 @@ class _Anonymizer:
     def _settings(self, service: ServiceSettings) -> Json:
         return {
             "name": self._service(service.name),
+            "canary_of": service.canary_of and self._service(service.canary_of),
             "static_servers": [self._static[static_name(each)] for each in service.static_servers],
             "match": dict(self._tag(tag, value) for tag, value in service.match.items()),
             "tags": {self._template_tag(*pair): "value-[0-9]+" for pair in service.tags.items()},
