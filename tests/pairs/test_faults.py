@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import signal
 
+from rosterd.model.running import WAIT_SERVER
 from tests.pairs.cluster import LOST, Cluster
 
 
 def servers(cluster):
-    return cluster.balancer.running().backends["nodes"].values()
+    return [each for each in cluster.balancer.running().backends["nodes"].values() if each.name != WAIT_SERVER]
 
 
 def test_only_a_server_that_is_worse_than_its_peers_is_ejected(tmp_path):
