@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 Endpoint: TypeAlias = "Path | tuple[str, int]"
 """A unix socket, or an address and port."""
 
+WAIT_SERVER = "rosterd:wait"
+"""The backup server behind which requests wait; it is no node."""
+
 LARGEST_REPLY = 1_000_000
 SOCKET_TIMEOUT_S = 2.0
 MASTER_ABSENT_S = 3.0
@@ -106,7 +109,7 @@ def parse_servers(reply: str) -> tuple[ServerView, ...]:
         return tuple(
             ServerView(row["svname"], row["addr"].rpartition(":")[0], row["status"], int(row["weight"] or 0))
             for row in rows
-            if row["type"] == "2"  # 0 frontend, 1 backend, 2 server, 3 listener
+            if row["type"] == "2" and row["svname"] != WAIT_SERVER  # 0 frontend, 1 backend, 2 server, 3 listener
         )
     except (KeyError, ValueError, AttributeError) as error:
         raise HAProxyUnreadableError(f"show stat: {error!r}") from error

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rosterd.model.running import WAIT_SERVER
 from rosterd.policy.rules import free_id
 from tests.bench.accounting import cpu_s
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
@@ -105,7 +106,7 @@ def until_weight(haproxy: HAProxyProcess, server: str, weight: int | None, servi
 def states_of(haproxy: HAProxyProcess) -> dict[str, str]:
     """Return `srv_op_state` of each server in the service `nodes`."""
     rows = (line.split(" ") for line in haproxy.ask("show servers state nodes").splitlines())
-    return {row[3]: row[5] for row in rows if len(row) > 5 and row[0] != "#"}
+    return {row[3]: row[5] for row in rows if len(row) > 5 and row[0] != "#" and row[3] != WAIT_SERVER}
 
 
 def timed(act: Callable[[], object], wait: Callable[[], object]) -> float:

@@ -66,7 +66,7 @@ class Place:
         """Return the addresses of HAProxy's servers that are up and get traffic."""
         running = await self.running()
         servers = running.backends.get("nodes", {}).values() if running else ()
-        return {str(server.address) for server in servers if server.up and server.weight > 0}
+        return {str(server.address) for server in servers if server.serves}
 
     async def status(self) -> dict[str, object]:
         """Return the daemon's status; an empty object if it does not answer."""

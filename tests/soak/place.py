@@ -23,11 +23,12 @@ from compose.local.run_directory import RunDirectory
 from compose.traffic.client import get_object
 from compose.waiting import WaitedInVainError
 from rosterd.errors import ProxyError
+from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.worker import OBSERVE
 from rosterd.proxy.socket import HAProxySocket, observe
 from tests.bench.samples import number_of
 from tests.soak import census
-from tests.soak.health import cluster_problems
+from tests.soak.health import SERVICE, cluster_problems
 from tests.soak.ledger import Ledger
 from tests.soak.load import Load
 
@@ -212,9 +213,9 @@ class Place:
         return await self._get("/v1/members")
 
     async def running(self) -> Running | None:
-        """Return the state of HAProxy, or None if it does not answer."""
+        """Return the state of HAProxy without the server behind which requests wait; None if it does not answer."""
         try:
-            return await observe(self._socket, OBSERVE)
+            return (await observe(self._socket, OBSERVE)).without([(SERVICE, WAIT_SERVER)])
         except ProxyError:
             return None
 
