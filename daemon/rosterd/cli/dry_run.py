@@ -478,7 +478,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     revision.check_rules()
     check_against_daemon(revision)
     warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
-    warnings += (*ignored_lines(revision.template), *doubtful_values(loaded.services))
+    warnings += (*ignored_lines(revision.template), *doubtful_values(loaded.services, loaded.proxy.last_server_grace_s))
     warnings += unintended_default(loaded.services, loaded.proxy.unrouted)
     samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]

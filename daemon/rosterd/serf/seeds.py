@@ -69,7 +69,7 @@ def parse_seed(text: str) -> Seed:
         ValueError: the text is none of these; the message names the error.
     """
     host, port = _split(text.strip())
-    if not host or any(letter.isspace() or letter in "[]/," for letter in host):
+    if not host or any(letter.isspace() or letter in "[]/,;" for letter in host):
         raise ValueError(f"{text!r} is not a host, host:port or [IPv6]:port")
     if not (port.isascii() and port.isdigit() and 0 < int(port[:6]) < 65_536):
         raise ValueError(f"{text!r}: the port must be 1 to 65535")

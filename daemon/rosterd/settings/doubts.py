@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator
 from rosterd.settings.services import ServiceSettings
 
 
-def doubtful_values(services: Iterable[ServiceSettings]) -> Iterator[str]:
-    """Yield a warning for each, with its key and the remedy."""
+def doubtful_values(services: Iterable[ServiceSettings], grace_s: float = 0.0) -> Iterator[str]:
+    """Yield a warning for each, with its key and the remedy. `grace_s` is `proxy.last_server_grace_s`."""
     for number, service in enumerate(services):
         for tag, value in service.match.items():
             if re.search(r"[,|]|^\^|\$$", value):
@@ -17,6 +17,13 @@ def doubtful_values(services: Iterable[ServiceSettings]) -> Iterator[str]:
                     f"services[{number}].match.{tag}: {value!r} is one literal value, not a list or a pattern: to "
                     "match members with different values, give them a tag in common"
                 )
+        if "max_ejected_ratio" in service.model_fields_set and not service.error_limit:
+            yield f"services[{number}].max_ejected_ratio: has no effect without error_limit: set that, or leave it out"
+        if "max_waiting" in service.model_fields_set and not (service.wait_for_server_s or grace_s):
+            yield (
+                f"services[{number}].max_waiting: has no effect, since no request waits for this service: set its "
+                "wait_for_server_s, or leave it out"
+            )
         for key, text in (("send", service.check.send), ("expect", service.check.expect)):
             if re.search(r"\\(r|n|x[0-9A-Fa-f]{2})", text) and text.isprintable():
                 yield (

@@ -107,6 +107,8 @@ def test_match_ignores_whitespace_as_tags_do(write: Write) -> None:
         ('match = { role = "web,api" }', ["services[0].match.role"]),
         (r"check = { send = 'PING\r\n' }", ["services[0].check.send"]),
         (r'check = { send = "PING\r\n" }', []),
+        ("max_ejected_ratio = 0.5", ["services[0].max_ejected_ratio"]),
+        ("max_waiting = 5", ["services[0].max_waiting"]),
     ],
 )
 def test_value_that_may_be_meant_literally_gets_a_warning(write: Write, keys: str, warned: list[str]) -> None:
