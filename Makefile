@@ -49,7 +49,7 @@ images: ## Build the container images; needs only Docker and Python 3
 
 compat: ## Upgrade from each release under load, roll back, and mix versions (K="-k mixed" for some); needs the git history
 	@compose/setup test
-	@.venv/bin/python -m pytest tests/compat -n 3 $(K)
+	@.venv/bin/python -m pytest tests/compat -n 5 $(K)
 
 e2e: ## Test the cluster in containers (E="-k logs" for some); installs and starts an engine where none answers
 	@compose/setup e2e
