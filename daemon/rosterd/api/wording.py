@@ -12,8 +12,6 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
-from rosterd.model.running import OVERDUE
-
 Json = Mapping[str, Any]
 
 UNKNOWN = "-"
@@ -80,7 +78,7 @@ def state_of(row: Json) -> tuple[str, Mood]:
 
 def why_down(row: Json) -> str:
     result, reason = row.get("check") or "", row.get("down_reason") or ""
-    if result.endswith("OK") and not reason.startswith(OVERDUE):
+    if result.endswith("OK") and not reason.startswith("health check overdue"):
         return f"health check passed ({result}): still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
 

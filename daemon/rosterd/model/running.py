@@ -15,9 +15,6 @@ WAIT_SERVER_ID: Final = 2**31 - 1
 WAIT_SERVER: Final = "rosterd:wait"
 """The backup server behind which requests wait for a real one; no member can have this name."""
 
-OVERDUE: Final = "health check overdue"
-"""The beginning of the reason of a server that is down although its last finished check has passed."""
-
 
 class CheckFailure(StrEnum):
     """Why a health check failed. The values are for people, and may change."""

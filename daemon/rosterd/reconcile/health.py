@@ -25,7 +25,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.model.running import OVERDUE, CheckFailure
+from rosterd.model.running import CheckFailure
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
 
@@ -88,7 +88,7 @@ class CheckDetails:
         if server.out_by_tracked is not AdminState.READY:
             return f"the server that it tracks is in {server.out_by_tracked.value}"
         if server.rising and not failure:
-            overdue = f"{OVERDUE}: {request} has no response, while other servers respond"
+            overdue = f"health check overdue: {request} has no response, while other servers respond"
             return overdue if (service, server.name) in self.overdue else "waiting for its health checks to pass"
         if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
             return failure.value or "not by its check"
