@@ -4,7 +4,7 @@ import http.client
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 import pytest
 
@@ -167,6 +167,13 @@ def test_requests_wait_for_a_canary_that_has_all_traffic(tmp_path, waits):
             assert [each.result() for each in requests] == [200] * 4
 
 
+def give_up_soon(balancer):
+    """HAProxy counts the request of a client that leaves as a response with 400."""
+    with socket.create_connection((balancer.address, balancer.haproxy.port), 0.2) as client, suppress(TimeoutError):
+        client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        client.recv(1)
+
+
 def test_last_server_has_one_grace_period_in_each_outage(tmp_path):
     with Balancer(tmp_path, {"proxy": {"last_server_grace_s": 3}}) as balancer, ThreadPoolExecutor() as pool:
         balancer.start()
@@ -174,7 +181,9 @@ def test_last_server_has_one_grace_period_in_each_outage(tmp_path):
         balancer.wait_served(web)
         web.server.kill()
         began = time.monotonic()
-        assert balancer.get()[0] == 503
+        request = pool.submit(send, balancer, "GET")
+        balancer.until(lambda: give_up_soon(balancer) or request.done(), "the grace period to end", 30)
+        assert request.result() == 503
         assert time.monotonic() - began >= 3
         assert balancer.running_server(WAIT_SERVER).weight == 0, "further requests get 503 at once"
         with restarted(web):

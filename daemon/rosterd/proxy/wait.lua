@@ -27,7 +27,7 @@ local function poll(backend)
         at = now_ms(),
         is_up = stats.act > 0,
         backups = stats.bck,
-        responses = stats.hrsp_2xx + stats.hrsp_3xx + stats.hrsp_4xx,
+        responses = stats.hrsp_2xx, -- HAProxy makes the other kinds itself too, such as 400 when a client leaves
     }
     return polls[backend]
 end
@@ -71,12 +71,15 @@ end
 local function end_outages()
     while true do
         core.msleep(RESTORE_MS)
+        -- HAProxy may run an action in the middle of a loop, which then must not have removed a key.
+        local ended = {}
         for name, outage in pairs(outages) do
-            if first_up(outage.backends, poll) then
-                outages[name] = nil
-                if outage.server then
-                    outage.server:set_weight("1")
-                end
+            ended[name] = first_up(outage.backends, poll) and outage
+        end
+        for name, outage in pairs(ended) do
+            outages[name] = nil
+            if outage.server then
+                outage.server:set_weight("1")
             end
         end
     end
