@@ -215,6 +215,7 @@ def test_tls_to_servers(site, row):
     site.join(servers[0])
     with traffic([Browser(balancer), Browser(balancer)], servers, row):
         everyday_events(site, servers[0], servers[1], Browser(balancer))
+    assert "L4 unsuccessful connection" not in balancer.haproxy.log, "a retry has hidden a failed handshake"
 
 
 def test_only_a_verified_server_gets_requests(site):
