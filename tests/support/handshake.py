@@ -11,8 +11,8 @@ ANY_CERTIFICATE = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 """For clients that look at a certificate and do not check it."""
 
 ANY_CERTIFICATE.check_hostname, ANY_CERTIFICATE.verify_mode = False, ssl.CERT_NONE
-# With its default groups, OpenSSL 3.0 needs three times as long for a handshake.
-ANY_CERTIFICATE.set_ecdh_curve("X25519")
+# With its default groups, OpenSSL 3.0 needs three times as long for a handshake. Debian 12's Python knows no X25519.
+ANY_CERTIFICATE.set_ecdh_curve("prime256v1")
 
 
 def certificate_shown(address: tuple[str, int], name: str) -> bytes:

@@ -32,7 +32,8 @@ MAX_CERTIFICATES = 100
 """In one file. OpenSSL's clients verify no longer chain."""
 
 # A body ends at the next boundary, so the time is linear even if no block is closed.
-_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:(?!-----).)*+)(-----END \1-----)?", re.DOTALL)
+# No possessive group: Python 3.11.2, that of Debian 12, matches one with a lookahead wrongly.
+_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)(?=-----|\Z)(-----END \1-----)?", re.DOTALL)
 _TRUSTED = b"TRUSTED CERTIFICATE"
 _CERTIFICATE_LABELS = (b"CERTIFICATE", b"X509 CERTIFICATE", _TRUSTED)
 _UNREADABLE_KEY = "the key is damaged, incomplete, or of an unknown kind"
