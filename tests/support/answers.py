@@ -1,16 +1,16 @@
 """The answers of `/v1/status` and `/v1/members` as values.
 
-The daemon makes the same texts from parts that it caches: `tests/unit/admin/test_table_laws.py` compares them.
+The daemon makes the same texts row by row: `tests/unit/admin/test_table_laws.py` compares them.
 """
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from rosterd.api import members, schema
 from rosterd.api.overview import EVERYTHING, overview_of
 from rosterd.api.status import page_of, server_rows, status_frame
+from rosterd.compat import with_old_fields
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.reconcile.report import Report
 
@@ -22,12 +22,12 @@ def status_answer(report: Report, reading: Reading = NOT_ASKED) -> schema.Status
     frame = status_frame(overview, reading, page)
     for service, backend in zip(frame["services"], overview.backends, strict=True):
         names = page.groups[backend.service]
-        service["servers"] = [row.value() for row in server_rows(report, reading, backend, names, {})]
+        service["servers"] = list(server_rows(report, reading, backend, names))
     return frame
 
 
 def members_answer(report: Report) -> dict[str, Any]:
     """Return all members."""
     page, entries = members.page_of(overview_of(report), EVERYTHING), report.table.entries
-    rows = [json.loads(members.text_of(entries[name], report, {})) for name in page.groups[""]]
+    rows = [with_old_fields("Member", members.member_row(entries[name], report)) for name in page.groups[""]]
     return {"members": rows, "page": members.page_answer(page), "format": 1}

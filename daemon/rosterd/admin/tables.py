@@ -1,7 +1,7 @@
 """`/v1/status` and `/v1/members`, whole or in pages. With ten thousand servers, a whole response has some megabytes.
 
-- A page costs only what it shows: its rows are built, and HAProxy is queried for its servers alone. A row's JSON is
-  cached until the row changes.
+- A page costs only what it shows: its rows are built, and HAProxy is queried for its servers alone.
+- Rows are built and encoded in slices of time, so that the control loop does not wait for a large response.
 - The ETag is computed from versions, without building rows. It may change although the page does not.
 - The whole response is cached for all clients. Pages are built per request, under the throttle.
 """
@@ -23,8 +23,6 @@ from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, Tagge
 from rosterd.admin.metrics import OldWorkers
 from rosterd.admin.sources import DataSources, Overviews
 from rosterd.api import members, schema, status
-from rosterd.api import members as member_records
-from rosterd.api import status as server_rows
 from rosterd.api.overview import EVERYTHING, HEALTHY, UNHEALTHY, Cut, Overview, Selection, WrongParameter, selection_of
 from rosterd.api.schema import without_volatile
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
@@ -52,7 +50,6 @@ class StatusTable:
     def __init__(self, sources: DataSources, overviews: Overviews) -> None:
         self._sources = sources
         self._overviews = overviews
-        self._kept: server_rows.Kept = {}
 
     async def tag(self, selection: Selection) -> ETag:
         """Return the ETag of the selected servers, with all else. Raises WrongParameter."""
@@ -85,8 +82,8 @@ class StatusTable:
         services: list[schema.Service] = []
         for service, backend in zip(found.fields["services"], found.overview.backends, strict=True):
             shown = names.get(backend.service, ())
-            rows = server_rows.server_rows(found.overview.report, found.reading, backend, shown, self._kept)
-            services.append({**service, "servers": await in_slices(row.value() for row in rows)})
+            rows = status.server_rows(found.overview.report, found.reading, backend, shown)
+            services.append({**service, "servers": await in_slices(rows)})
         return {**found.fields, "services": services}
 
     async def _response(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
@@ -95,9 +92,8 @@ class StatusTable:
         published, services = compat.with_old_fields("Status", frame), []
         for service, backend in zip(published["services"], overview.backends, strict=True):
             shown = page.groups[backend.service]
-            rows = server_rows.server_rows(overview.report, reading, backend, shown, self._kept)
-            services.append(_with_list(service, "servers", await in_slices(row.json() for row in rows)))
-        server_rows.forget(self._kept, overview.backends)
+            rows = status.server_rows(overview.report, reading, backend, shown)
+            services.append(_with_list(service, "servers", await _encoded("Server", rows)))
         body = _with_list(published, "services", services).encode()
         await asyncio.sleep(0)
         return Tagged(body, self._tag(overview, selection, frame))
@@ -110,7 +106,6 @@ class StatusTable:
 class MemberTable:
     def __init__(self, overviews: Overviews) -> None:
         self._overviews = overviews
-        self._kept: members.Kept = {}
 
     async def tag(self, selection: Selection) -> ETag:
         return self._tag(await self._overviews.latest(), selection)
@@ -119,12 +114,9 @@ class MemberTable:
         """Return the selected members. Raises WrongParameter."""
         overview = await self._overviews.latest()
         report, page = overview.report, members.page_of(overview, selection)
-        entries = report.table.entries
-        if len(self._kept) > 2 * len(entries):
-            self._kept.clear()  # most of them are gone
-        texts = await in_slices(members.text_of(entries[name], report, self._kept) for name in page.groups[""])
-        head = {"format": member_records.FORMAT, "page": members.page_answer(page)}
-        body = _with_list(head, "members", texts).encode()
+        rows = (members.member_row(report.table.entries[name], report) for name in page.groups[""])
+        head = {"format": members.FORMAT, "page": members.page_answer(page)}
+        body = _with_list(head, "members", await _encoded("Member", rows)).encode()
         return Tagged(body, self._tag(overview, selection))
 
     def _tag(self, overview: Overview, selection: Selection) -> ETag:
@@ -139,10 +131,15 @@ def _shown_ids(overview: Overview, page: Cut) -> frozenset[int]:
     return frozenset(each.id for each in (*listed, *others) if each is not None)
 
 
-def _with_list(fields: Mapping[str, Any], name: str, texts: Iterable[str]) -> str:
+async def _encoded(kind: str, rows: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return each row as JSON, with the old names of its fields; `kind` is its type in `schema`."""
+    return await in_slices(json.dumps(compat.with_old_fields(kind, row)) for row in rows)
+
+
+def _with_list(fields: Mapping[str, Any], name: str, items: Iterable[str]) -> str:
     """Return an object as JSON, with a list whose items are JSON already."""
-    others = json.dumps({key: value for key, value in fields.items() if key != name}).removesuffix("}")
-    return f'{others}, "{name}": [{", ".join(texts)}]}}'
+    values = {key: json.dumps(value) for key, value in fields.items()} | {name: f"[{', '.join(items)}]"}
+    return "{" + ", ".join(f'"{key}": {value}' for key, value in values.items()) + "}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

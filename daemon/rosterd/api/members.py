@@ -6,11 +6,8 @@ gossip.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Mapping, MutableMapping
-from typing import TypeAlias
+from collections.abc import Callable, Mapping
 
-from rosterd import compat
 from rosterd.api import schema
 from rosterd.api.overview import QUARANTINED, Cut, Overview, Selection, cut
 from rosterd.errors import MembersFileError
@@ -25,18 +22,6 @@ from rosterd.system.files import MIB, parse_json
 STATES = (*(status.value for status in Status), QUARANTINED)
 """The values of the parameter `state`."""
 
-CHANGING = ("status_age_s", "departures")
-"""The volatile fields of a member."""
-
-_CHANGING_JSON = "".join(
-    f', "{name}": {{{place}}}'
-    for name, place in compat.with_old_fields("Member", {name: n for n, name in enumerate(CHANGING)}).items()
-)
-"""A format string for them: `json.dumps` for each member would take several times as long."""
-
-Kept: TypeAlias = MutableMapping[str, tuple[Entry, str]]
-"""Cache of each member's stable fields, as JSON without the closing brace."""
-
 
 def page_of(overview: Overview, selection: Selection) -> Cut:
     names = overview.members.get((selection.service, selection.state), ())
@@ -47,31 +32,16 @@ def page_answer(page: Cut) -> schema.Page:
     return {"total": page.total, "next": None if page.last is None else page.last[1]}
 
 
-def text_of(entry: Entry, report: Report, kept: Kept) -> str:
-    """Return a member as JSON, using and filling the cache `kept`."""
-    before = kept.get(entry.name)
-    if before is None or before[0] is not entry:
-        fields = {name: value for name, value in _member(entry, report).items() if name not in CHANGING}
-        before = kept[entry.name] = entry, json.dumps(compat.with_old_fields("Member", fields)).removesuffix("}")
-    return before[1] + _CHANGING_JSON.format(*_changing(entry, report)) + "}"
-
-
-def _changing(entry: Entry, report: Report) -> tuple[float, float]:
+def member_row(entry: Entry, report: Report) -> schema.Member:
     penalties, half_life_s = report.penalties, report.limits.flap_half_life_s
-    departures = points_of(penalties, entry, half_life_s, report.now) if penalties else 0.0
-    return round(report.now - entry.since, 3), round(departures, 1)
-
-
-def _member(entry: Entry, report: Report) -> schema.Member:
-    status_age_s, departures = _changing(entry, report)
     shown: schema.Member = {
         "name": entry.name,
         "node": entry.node,
         "address": None,
         "role": None,
         "status": entry.status.value,
-        "status_age_s": status_age_s,
-        "departures": departures,
+        "status_age_s": report.age_s(entry.since),
+        "departures": round(points_of(penalties, entry, half_life_s, report.now), 1) if penalties else 0.0,
         "quarantined": "",
         "tags": {},
     }

@@ -828,11 +828,6 @@ def without_volatile(answer: Mapping[str, Any], shape: type) -> dict[str, Any]:
     }
 
 
-def volatile_fields(shape: type) -> frozenset[str]:
-    """Return the names of the volatile fields of a shape, without those of the objects in it."""
-    return _fields(shape)[0]
-
-
 def _without_volatile(value: Any, shape: type) -> Any:  # noqa: ANN401  a field is an object, a list of them, or null
     if isinstance(value, list):
         return [without_volatile(each, shape) for each in value]

@@ -1,19 +1,12 @@
-"""`/v1/status` and `/readyz`, built from a report.
-
-Few of 10,000 servers change between two responses, so each server's stable fields are cached, as values and as JSON.
-Only the fields that `schema` marks as volatile are read for every response.
-"""
+"""`/v1/status` and `/readyz`, built from a report."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import lru_cache
-from typing import Any, Literal, NamedTuple, TypeAlias, cast
+from typing import Literal
 
-from rosterd import compat
 from rosterd.api import schema
 from rosterd.api.exclusions import (
     barred_answer,
@@ -39,8 +32,6 @@ from rosterd.model import (
     Reload,
     RunningServer,
     Runtime,
-    Server,
-    ServerKey,
     Wait,
 )
 from rosterd.model.fingerprint import Generation
@@ -54,7 +45,6 @@ from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.settings import ServiceSettings
 from rosterd.settings.routes import default_service
-from rosterd.weights.effective import Reason as WeightReason
 from rosterd.weights.effective import Weights
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
@@ -62,90 +52,36 @@ MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 
-CHANGING = ("sessions", "queue", "rate_per_s", "errors", "check", "kept_for_s", "health_age_s")
-"""The volatile fields of a server, in the order of `Changing`."""
 
-Changing: TypeAlias = tuple[int | None, int | None, int | None, int | None, str | None, float | None, int | None]
-
-
-class Fixed(NamedTuple):
-    """A row's stable fields, also as JSON without the closing brace."""
-
-    fields: Mapping[str, Any]
-    text: str
-
-
-class ServerRow(NamedTuple):
-    fixed: Fixed
-    changing: Changing
-
-    def value(self) -> schema.Server:
-        return cast("schema.Server", {**self.fixed.fields, **dict(zip(CHANGING, self.changing, strict=True))})
-
-    def json(self) -> str:
-        return f"{self.fixed.text}, {_json_of(self.changing)}"
-
-
-_Sources: TypeAlias = tuple[Server, RunningServer | None, Held | None, str, WeightReason | None]
-"""The inputs of a row's stable fields, by which the cache is validated."""
-
-_NO_FIGURES = (None,) * 5
-"""In place of the first five fields of `Figures`, which begin `CHANGING` in the same order."""
-
-Kept: TypeAlias = MutableMapping[ServerKey, tuple[_Sources, Fixed]]
-"""Cache of the stable fields."""
-
-
-def server_rows(
-    report: Report, reading: Reading, backend: Backend, names: Iterable[str], kept: Kept
-) -> Iterator[ServerRow]:
-    """Yield the rows of the named servers, using and filling the cache `kept`."""
-    service, servers, now = backend.service, backend.by_name, report.now
+def server_rows(report: Report, reading: Reading, backend: Backend, names: Iterable[str]) -> Iterator[schema.Server]:
+    """Yield the rows of the named servers."""
+    service, servers = backend.service, backend.by_name
     holds, weights = report.decided.holds.get(service, {}), report.weights.get(service)
     running = report.running.backends.get(service, {}) if report.running else {}
-    figures = reading.traffic.servers if reading.traffic else {}
     for name in names:
-        key = service, name
-        server, seen, hold, traffic = servers[name], running.get(name), holds.get(name), figures.get(key)
-        kept_for_s = _kept_for_s(report, hold, seen) if hold else None
-        health_age_s = _health_age_s(report.health.get(key), now, traffic) if seen else None
-        changing = (*(traffic[:5] if traffic else _NO_FIGURES), kept_for_s, health_age_s)
-        reason = report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else ""
-        effective = weights.of(name) if weights else None
-        sources, before = (server, seen, hold, reason, effective.reason if effective else None), kept.get(key)
-        if before is None or before[0] != sources:
-            fields = {name: value for name, value in _server(sources, changing).items() if name not in CHANGING}
-            before = kept[key] = sources, Fixed(fields, _json(fields).removesuffix("}"))
-        yield ServerRow(before[1], changing)
-
-
-def _server(sources: _Sources, changing: Changing) -> schema.Server:
-    server, seen, hold, down_reason, weight_reason = sources
-    is_up = None if seen is None or seen.is_untried else seen.up
-    sessions, queue, rate, errors, check, kept_for_s, health_age_s = changing
-    return {
-        "name": server.name,
-        "id": server.id,
-        "address": str(server.address),
-        "port": server.port,
-        "weight": server.weight,
-        "running_weight": seen.weight if seen else None,
-        "weight_reason": weight_reason.value if weight_reason else "",
-        "state": server.state.value,
-        "up": is_up,
-        "kept": hold.why if hold else "",
-        "kept_for_s": kept_for_s,
-        "manual_state": _out(server.state) if server.is_by_hand else None,
-        "out_by_agent": _out(seen.out_by_agent) if seen else None,
-        "out_by_tracked": _out(seen.out_by_tracked) if seen else None,
-        "sessions": sessions,
-        "queue": queue,
-        "rate_per_s": rate,
-        "errors": errors,
-        "check": check,
-        "down_reason": down_reason,
-        "health_age_s": health_age_s,
-    }
+        server, seen, hold = servers[name], running.get(name), holds.get(name)
+        figures, effective = reading.of_server(service, name), weights.of(name) if weights else None
+        is_up = None if seen is None or seen.is_untried else seen.up
+        yield {
+            "name": name,
+            "id": server.id,
+            "address": str(server.address),
+            "port": server.port,
+            "weight": server.weight,
+            "running_weight": seen.weight if seen else None,
+            "weight_reason": effective.reason.value if effective and effective.reason else "",
+            "state": server.state.value,
+            "up": is_up,
+            "kept": hold.why if hold else "",
+            "kept_for_s": _kept_for_s(report, hold, seen) if hold else None,
+            "manual_state": _out(server.state) if server.is_by_hand else None,
+            "out_by_agent": _out(seen.out_by_agent) if seen else None,
+            "out_by_tracked": _out(seen.out_by_tracked) if seen else None,
+            **_traffic(figures),
+            "check": figures.check if figures else None,
+            "down_reason": report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else "",
+            "health_age_s": _health_age_s(report.health.get((service, name)), report.now, figures) if seen else None,
+        }
 
 
 def _out(state: AdminState) -> Literal["drain", "maint"] | None:
@@ -175,23 +111,6 @@ def _health_age_s(health: Health | None, now: float, traffic: Figures | None) ->
         return None if traffic is None else traffic.health_age_s
     age = int(now - health.since)
     return age if traffic is None else max(age, traffic.health_age_s)
-
-
-@lru_cache(maxsize=8192)
-def _json_of(changing: Changing) -> str:
-    """Return the fields as JSON without the first brace; servers without traffic have the same ones."""
-    return _json(dict(zip(CHANGING, changing, strict=True))).removeprefix("{")
-
-
-def _json(fields: Mapping[str, Any]) -> str:
-    return json.dumps(compat.with_old_fields("Server", fields))
-
-
-def forget(kept: Kept, backends: Sequence[Backend]) -> None:
-    """Evict the rows of removed servers once they are half of the cache."""
-    if len(kept) > 2 * sum(len(backend.servers) for backend in backends):
-        for key in kept.keys() - {(backend.service, server.name) for backend in backends for server in backend.servers}:
-            del kept[key]
 
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:

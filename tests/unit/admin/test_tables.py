@@ -56,15 +56,12 @@ async def get(session: aiohttp.ClientSession, path: str) -> dict[str, Any]:
 
 
 async def test_whole_answers_match_the_report(session: aiohttp.ClientSession) -> None:
-    """The second answer is made from cached rows and equals the first."""
-    for _ in range(2):
-        assert await get(session, "/v1/status") == json.loads(
-            json.dumps(with_old_fields("Status", status_answer(REPORT)))
-        )
-        assert await get(session, "/v1/members") == json.loads(json.dumps(members_answer(REPORT)))
+    whole = with_old_fields("Status", status_answer(REPORT))
+    assert await get(session, "/v1/status") == json.loads(json.dumps(whole))
+    assert await get(session, "/v1/members") == json.loads(json.dumps(members_answer(REPORT)))
 
 
-async def test_cached_rows_follow_the_report() -> None:
+async def test_rows_follow_the_report() -> None:
     """Another state of the same server leads to another row."""
     reports = [at_work(), each_status()]
     async with session_with(insight(lambda: reports[0])) as session:

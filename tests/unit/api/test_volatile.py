@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from rosterd.api import members, schema
-from rosterd.api import status as server_rows
-from rosterd.api.schema import Members, Status, volatile_fields, without_volatile
+from rosterd.api.schema import Members, Status, without_volatile
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
 from tests.support.answers import members_answer, status_answer
 from tests.support.reports import TRAFFIC, at_work
@@ -37,9 +35,3 @@ def test_other_fields_are_kept_at_every_depth() -> None:
     assert left["services"][0]["servers"][0]["weight"] == answer["services"][0]["servers"][0]["weight"]
     assert left["last_reload"] == {"reasons": ["nodes/web-2 at 10.0.0.2 port 3000"], "error": ""}
     assert left["plan"] == answer["plan"]
-
-
-def test_cached_text_has_no_volatile_fields() -> None:
-    """The cached text is reused, and the ETag is computed from it."""
-    assert set(server_rows.CHANGING) == volatile_fields(schema.Server)
-    assert set(members.CHANGING) == volatile_fields(schema.Member)
