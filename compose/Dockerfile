@@ -42,16 +42,19 @@ ENV NODE_HOME=/opt/rosterd \
     PYTHONUNBUFFERED=1 \
     PATH=/opt/venv/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 WORKDIR /opt/rosterd
+# Programs that start in this folder find the package without PYTHONPATH, which is the app's in the image `node`.
+RUN ln -s daemon/rosterd_node rosterd_node
 USER rosterd
 # The program creates a node's folders and keys, and then executes supervisord as the first process.
-ENTRYPOINT ["/usr/bin/python3", "-m", "haproxy.node.container"]
+ENTRYPOINT ["/usr/bin/python3", "-m", "rosterd_node.container"]
 
 # --- keys: makes the keys that all nodes share, and ends --------------------------------------------------------------
 FROM base AS keys
 ENV WEBAPP_SECRET_FILE=/var/lib/cluster/webapp
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
-ENTRYPOINT ["/usr/bin/python3", "-m", "haproxy.node.keys"]
+COPY daemon/rosterd_node daemon/rosterd_node/
+ENTRYPOINT ["/usr/bin/python3", "-m", "rosterd_node.keys"]
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd keys" \
@@ -70,11 +73,12 @@ RUN apt-get update -qq \
  && install -d -o rosterd -g rosterd -m 0750 /var/log/cluster
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
 COPY compose/collector compose/collector/
 # logrotate refuses a configuration that others may write, and a checkout may be writable for its group.
 RUN chmod -R go-w compose/collector
 USER rosterd
-HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "haproxy.node.healthy", "tcp://127.0.0.1:2514"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "tcp://127.0.0.1:2514"]
 CMD ["compose/collector/supervisord.conf"]
 ARG VERSION=dev
 ARG REVISION=
@@ -131,7 +135,7 @@ USER root
 RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon haproxy
 USER rosterd
 EXPOSE 80 1936
-HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", "-m", "haproxy.node.healthy", "http://127.0.0.1:9780/readyz"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "http://127.0.0.1:9780/readyz"]
 CMD ["haproxy/supervisord.conf"]
 ARG VERSION=dev
 ARG REVISION=
@@ -148,14 +152,15 @@ ENV SERF_ROLE=backend \
     PYTHONPATH=""
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
 USER root
-RUN python3 -m compileall -q --invalidation-mode unchecked-hash haproxy
+RUN python3 -m compileall -q --invalidation-mode unchecked-hash daemon haproxy
 USER rosterd
 WORKDIR /srv
 EXPOSE 3000
 # The command of the container is the app: supervisord runs it beside the Serf agent.
-ENTRYPOINT ["/usr/bin/python3", "-I", "/opt/rosterd/haproxy/node/container.py", "/opt/rosterd/haproxy/node/app.conf"]
-HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD /usr/bin/python3 -IS /opt/rosterd/haproxy/node/healthy.py "tcp://127.0.0.1:$SERVICE_PORT"
+ENTRYPOINT ["/usr/bin/python3", "-I", "/opt/rosterd/daemon/rosterd_node/container.py", "/opt/rosterd/haproxy/node/app.conf"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD /usr/bin/python3 -IS /opt/rosterd/daemon/rosterd_node/healthy.py "tcp://127.0.0.1:$SERVICE_PORT"
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd node" \
@@ -172,12 +177,13 @@ ENV NODE_PYTHON=/opt/venv/bin/python \
 COPY --from=webapp-packages /opt/venv /opt/venv/
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
 COPY webapp webapp/
 USER root
-RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash webapp haproxy
+RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash webapp daemon haproxy
 USER rosterd
 EXPOSE 3000
-HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "haproxy.node.healthy", "http://127.0.0.1:3000/"]
+HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "http://127.0.0.1:3000/"]
 CMD ["webapp/supervisord.conf"]
 ARG VERSION=dev
 ARG REVISION=
@@ -191,10 +197,11 @@ FROM base AS registrar
 COPY --from=registrar-packages /opt/venv /opt/venv/
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
 COPY compose/__init__.py compose/registrar.py compose/registrar-agent compose/
 # The group of Docker's socket differs from host to host. The agents run as rosterd.
 USER root
-ENTRYPOINT ["/opt/venv/bin/python", "-m", "compose.registrar"]
+ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.registrar"]
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd registrar" \

@@ -1,1 +1,1 @@
-"""The configuration of balancers and nodes, and the code inside the nodes: `haproxy.node`."""
+"""The configuration of balancers and nodes, and the released names of the programs in `rosterd_node`."""

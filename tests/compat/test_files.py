@@ -10,9 +10,9 @@ import sys
 
 import pytest
 
-from haproxy.node import join_token
 from rosterd.config.last_good import FORMAT_FILE, GoodTemplate
 from rosterd.config.template import Part, Template
+from rosterd_node import join_token
 from tests.compat import interface
 from tests.compat.releases import FIRST, PRESENT, SECOND, TREE, ShippedBalancer, recorded
 from tests.support import forked_rosterd

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from typing_extensions import override
 
-from haproxy.node import state_handler
 from rosterd.serf.state_change import QUERY
 from rosterd.serf.subscription import SerfListener
+from rosterd_node import state_handler
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
 from tests.support.serf_fake import FakeAgent, FakeMember

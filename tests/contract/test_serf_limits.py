@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node.tags import MAX_BYTES, encoded_size, fitting
 from rosterd.serf import act_event, balancer_query
+from rosterd_node.tags import MAX_BYTES, encoded_size, fitting
 from serf_rpc import CommandRefused, QueryAnswer, QueryEvent, connect
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from haproxy.node import state_handler
 from rosterd.errors import NodeUnknown, SerfAuthRefused, SerfUnreachable
 from rosterd.model import AdminState
 from rosterd.serf import state_change
 from rosterd.serf.state_change import ChangeTimeouts, NodeResult, NotShown, Shown, ShownBefore, change_state
+from rosterd_node import state_handler
 from serf_rpc import Member, connect
 from tests.contract.serf_wires import FakeWire, Handler, RealWire, Wire
 from tests.support.serf_fake import FakeAgent, FakeMember

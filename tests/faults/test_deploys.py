@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from haproxy.node import state_handler
+from rosterd_node import state_handler
 from tests.support.balancer import PROGRAM, Balancer, WebNode, until
 from tests.support.loopback import RPC_PORT, free_port
 from tests.support.serf_agent import SerfAgent

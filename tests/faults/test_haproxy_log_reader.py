@@ -17,7 +17,7 @@ import pytest
 
 from compose.local.cluster import HOME
 from compose.local.programs import find_program
-from haproxy.node import log_relay
+from rosterd_node import log_relay
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from tests.support.serf_agent import SerfAgent
@@ -126,7 +126,7 @@ def agent_command_in(file: str, address: str, directory: Path) -> list[str]:
             "SERF_RPC_ADDRESS": f"{address}:{RPC_PORT}",
         }
         assignments = [f"{key}={value}" for key, value in variables.items()]
-        return ["env", "-i", *assignments, sys.executable, "-m", "haproxy.node.serf_agent"]
+        return ["env", "-i", *assignments, sys.executable, "-m", "rosterd_node.serf_agent"]
     if file == AGENT_UNIT:
         lines = (HOME / file).read_text(encoding="utf-8").splitlines()
         command = next(line for line in lines if line.startswith("ExecStart=")).removeprefix("ExecStart=")

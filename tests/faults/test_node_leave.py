@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node.membership import SETTINGS
+from rosterd_node.membership import SETTINGS
 from tests.support.balancer import Balancer
 from tests.support.loopback import free_address
 from tests.support.node_machine import KEY, NodeMachine, node_machine

@@ -24,7 +24,7 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node import log_relay
+from rosterd_node import log_relay
 from tests.support.balancer import until
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from compose.local.cluster import HOME
-from haproxy.node import log_relay, state_handler
+from rosterd_node import log_relay, state_handler
 from tests.support.frozen import freeze
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
@@ -32,9 +32,9 @@ LINES = 5000
 
 
 def spawn(module: str, *arguments: str, **environ: str) -> subprocess.Popen[bytes]:
-    """Start a program of the package haproxy.node."""
+    """Start a program of the package rosterd_node."""
     return subprocess.Popen(
-        [sys.executable, "-m", f"haproxy.node.{module}", *arguments],
+        [sys.executable, "-m", f"rosterd_node.{module}", *arguments],
         env={"PATH": os.environ["PATH"]} | environ,
         cwd=HOME,
         stdout=subprocess.PIPE,
@@ -381,7 +381,7 @@ def test_container_that_is_stopped_while_its_supervisor_starts_ends_at_once(tmp_
         "NODE_SPOOL": str(tmp_path / "spool"),
         "NODE_SUPERVISORD": str(Path(sys.executable).with_name("supervisord")),
     }
-    command = ["unshare", "--pid", "--fork", "--kill-child", sys.executable, "-m", "haproxy.node.container"]
+    command = ["unshare", "--pid", "--fork", "--kill-child", sys.executable, "-m", "rosterd_node.container"]
     with subprocess.Popen([*command, str(definition)], cwd=HOME, env=environ) as engine:
         try:
             wait(lambda: reader_of(definition) is not None)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from haproxy.node.join_token import Token, decode, encode
+from rosterd_node.join_token import Token, decode, encode
 from tests.machines.cluster import answers, until
 from tests.machines.conftest import Served
 from tests.machines.machine import Machine

@@ -76,8 +76,13 @@ def content(wheel: Path) -> dict[str, bytes]:
 
 
 def test_wheel_has_exactly_the_files_of_the_daemon_and_of_its_installation(wheel: Path) -> None:
-    """They are both packages, the manual page, template, settings and units."""
-    files = [path for name in ("rosterd", "serf_rpc") for path in (DAEMON / name).rglob("*") if path.is_file()]
+    """They are the packages, the manual page, template, settings and units."""
+    files = [
+        path
+        for name in ("rosterd", "rosterd_node", "serf_rpc")
+        for path in (DAEMON / name).rglob("*")
+        if path.is_file()
+    ]
     package = {str(path.relative_to(DAEMON)): path for path in files if path.name not in NOT_INSTALLED}
     shared = {f"{SHARE}/{name}": TREE / source for name, source in SHARED.items()}
     wanted = {name: path.read_bytes() for name, path in (package | shared).items() if "__pycache__" not in name}

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 
-from haproxy.node import state_handler
+from rosterd_node import state_handler
 from tests.support import forked_rosterd
 from tests.support.authority import authority
 from tests.support.balancer import Balancer

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node.membership import KEYRING, SETTINGS, TAGS
-from haproxy.node.node_command import main, read_own
+from rosterd_node.command import main
+from rosterd_node.machine import read_own
+from rosterd_node.membership import KEYRING, SETTINGS, TAGS
 from tests.support.balancer import Balancer
 from tests.support.node_machine import KEY, NodeMachine, node_machine
 from tests.support.web_server import WebServer

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node.join_token import Token, encode
+from rosterd_node.join_token import Token, encode
 from tests.support.balancer import HAPROXY_HOME, Balancer
 from tests.support.loopback import RPC_PORT
 from tests.support.web_server import WebServer
@@ -48,7 +48,7 @@ case "$*" in
         set -a
         eval "$(sed -n 's/^Environment=//p' {unit})"
         . /etc/rosterd-node/agent.env
-        {python} -m haproxy.node.serf_agent >> {directory}/agent.log 2>&1 &
+        {python} -m rosterd_node.serf_agent >> {directory}/agent.log 2>&1 &
         echo $! > $pid ;;
 esac
 """
@@ -81,7 +81,7 @@ class NodeMachine:
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         """Start `rosterd-node`."""
-        return self.spawn(sys.executable, "-m", "haproxy.node.node_command", *arguments)
+        return self.spawn(sys.executable, "-m", "rosterd_node.command", *arguments)
 
     def run(self, *arguments: str, code: int = 0, stdin: str = "") -> str:
         """Run `rosterd-node`, require this exit code, and return the output."""

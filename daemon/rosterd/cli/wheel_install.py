@@ -6,7 +6,6 @@
 
 from __future__ import annotations
 
-import importlib
 import os
 import pwd
 import re
@@ -24,6 +23,7 @@ from typing import Final
 from rosterd.errors import SetupRefused
 from rosterd.paths import ETC, RUN, SETTINGS_FILE, STATE
 from rosterd.system.files import Rights, replace_file
+from rosterd_node import command as node_command
 
 BIN: Final = Path(sys.prefix, "bin")
 SHARE: Final = Path(sys.prefix, "share/rosterd")
@@ -112,12 +112,10 @@ def node_main() -> int:
     arguments = sys.argv[1:]
     joins = arguments[:1] in (["join"], ["create"]) and not {"--dry-run", "--help", "-h"}.intersection(arguments)
     try:
-        shipped("node/haproxy/node/node_command.py")
-        sys.path.insert(0, str(SHARE / "node"))
         with ExitStack() as undo:
             if joins and os.geteuid() == 0:
                 install_node(undo)
-            code: int = importlib.import_module("haproxy.node.node_command").main(arguments)
+            code = node_command.main(arguments)
             # A node whose health check fails has joined all the same, and its agent needs the unit.
             if code == 0 or RPC_KEY.with_name("agent.env").exists():
                 undo.pop_all()

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from haproxy.node.agent_settings import keys_of
-from haproxy.node.container import await_key, log_collector, make_key, prepare, replace_key
-from haproxy.node.fatal import listen
-from haproxy.node.healthy import problem_with
+from rosterd_node.agent_settings import keys_of
+from rosterd_node.container import await_key, log_collector, make_key, prepare, replace_key
+from rosterd_node.fatal import listen
+from rosterd_node.healthy import problem_with
 
 STORED = """\
 global

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from haproxy.node.agent_settings import read_settings
-from haproxy.node.membership import (
+from rosterd_node.agent_settings import read_settings
+from rosterd_node.membership import (
     KEYRING,
     ORDER,
     SETTINGS,

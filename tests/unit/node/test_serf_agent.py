@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from haproxy.node import state_handler
-from haproxy.node.agent_settings import AgentSettings, AgentSettingsError, read_settings
-from haproxy.node.serf_agent import (
+from rosterd_node import state_handler
+from rosterd_node.agent_settings import AgentSettings, AgentSettingsError, read_settings
+from rosterd_node.serf_agent import (
     agent_config,
     agent_tags,
     is_own,

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from haproxy.node.syslog_receiver import line_of
+from rosterd_node.syslog_receiver import line_of
 
 ARRIVED = datetime(2026, 1, 31, 10, 20, 30, 123456, UTC)
 

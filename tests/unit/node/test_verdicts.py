@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from haproxy.node.verdicts import NO_SERVICE, QUERY, SILENT, Verdict, not_back, not_idle, verdict_in
 from rosterd.model.member import ServerUse
 from rosterd.serf import server_use_query
+from rosterd_node.verdicts import NO_SERVICE, QUERY, SILENT, Verdict, not_back, not_idle, verdict_in
 
 GOOD = Verdict(serves=True, checked_s=3.0, services=1)
 

@@ -2,7 +2,9 @@
 
 import pytest
 
-from compose.registrar import (
+from rosterd.members.validation import parse_member
+from rosterd.model import Member, MemberRecord
+from rosterd_node.registrar.__main__ import (
     Container,
     RegistrarError,
     departed,
@@ -12,8 +14,6 @@ from compose.registrar import (
     states_of,
     tags_of,
 )
-from rosterd.members.validation import parse_member
-from rosterd.model import Member, MemberRecord
 
 
 def container(labels):

@@ -29,8 +29,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haproxy.node.endpoints import HIGHEST_PORT, is_address, port_of
-from haproxy.node.tags import misread
+from rosterd_node.endpoints import HIGHEST_PORT, is_address, port_of
+from rosterd_node.tags import misread
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -8,9 +8,9 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from haproxy.node.membership import BALANCER, RPC_KEY, STATE, Member, balancers_of, parse_members
-from haproxy.node.tags import require_room
-from haproxy.node.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in
+from rosterd_node.membership import BALANCER, RPC_KEY, STATE, Member, balancers_of, parse_members
+from rosterd_node.tags import require_room
+from rosterd_node.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping

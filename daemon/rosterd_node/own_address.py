@@ -15,8 +15,8 @@ import struct
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haproxy.node.agent_settings import GOSSIP_PORT
-from haproxy.node.endpoints import split_endpoint
+from rosterd_node.agent_settings import GOSSIP_PORT
+from rosterd_node.endpoints import split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,0 +1,226 @@
+"""`rosterd-node`: joins this machine to a cluster, takes it out of the traffic and back, and sets its tags.
+
+Exit codes: 0 done, 1 not done, and why on standard error, 2 wrong usage.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import math
+import os
+import re
+import sys
+import time
+from dataclasses import asdict
+from typing import TYPE_CHECKING
+
+from rosterd_node import deploy, joining, machine
+from rosterd_node.agent_settings import GOSSIP_PORT
+from rosterd_node.console import NotDoneError, say
+from rosterd_node.endpoints import port_of, split_endpoint
+from rosterd_node.join_token import Token, TokenError, encode
+from rosterd_node.local_agent import AgentError
+from rosterd_node.membership import (
+    BALANCER,
+    SETTINGS,
+    SettingsFileError,
+    seeds_of,
+)
+from rosterd_node.state_handler import SERVICE
+from rosterd_node.tags import TagError, parse_key, parse_tags
+from rosterd_node.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+SERVED_WITHIN_S = 30.0
+SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
+
+
+def leave(options: argparse.Namespace) -> None:
+    """Drain this machine, wait until it is idle, and take it out of its cluster."""
+    if not SETTINGS.exists():
+        say("this machine is in no cluster; nothing was changed")
+        return
+    if options.force or machine.local_agent().settings["SERF_ROLE"] == BALANCER:
+        machine.tear_down()
+        say("the agent has left; requests may still be in progress")
+        return
+    try:
+        deploy.take_out(options)
+    except (NotDoneError, AgentError, TagError) as error:
+        raise NotDoneError(
+            f"{error}\nthis node has not left: `rosterd-node ready` returns it to service, and "
+            "`rosterd-node leave --force` does not wait"
+        ) from None
+    machine.tear_down()
+    say("the agent has left; the web server may be stopped")
+
+
+def token(options: argparse.Namespace) -> None:
+    """Print a token with which other machines join this machine's cluster."""
+    if not machine.is_member():
+        raise NotDoneError("this machine is in no cluster: run `rosterd init` on a balancer first")
+    if not (seeds := seeds_of(machine.local_agent().members())):
+        raise NotDoneError(NO_BALANCER)
+    say(encode(Token(seeds, machine.own_key(), int(time.time() + options.valid_s))))
+
+
+def status(options: argparse.Namespace) -> int:
+    """Print this node's tags and each balancer's verdict; return 1 unless it is in service on all of them."""
+    agent = machine.local_agent()
+    own = agent.own()
+    verdicts = {} if own.is_balancer else agent.verdicts()
+    problems = [] if own.is_balancer else not_back(verdicts, (), math.inf)
+    if options.json:
+        balancers = {name: asdict(verdict) for name, verdict in verdicts.items()}
+        fields = {"node": own.node, "name": own.name, "tags": own.tags, "balancers": balancers, "problems": problems}
+        say(json.dumps(fields, indent=2))
+    else:
+        say(f"{own.node} is a member of the cluster, as {own.name} at {own.endpoint}")
+        say(f"tags: {' '.join(_pairs(own.tags))}")
+        for line in [f"{name}: {verdict}" for name, verdict in verdicts.items()] or problems:
+            say(line)
+    return int(bool(problems))
+
+
+def tag(options: argparse.Namespace) -> None:
+    """Set and delete tags, and print all of them."""
+    agent, deleted = (
+        machine.local_agent(),
+        [parse_key(key.strip()) for word in options.delete for key in word.split(",")],
+    )
+    for key in deleted:
+        if re.search(rf"(^|,)\s*{re.escape(key)}=", agent.settings.get("SERF_TAGS", "")):
+            raise NotDoneError(f"the next start would set {key} again: remove it from SERF_TAGS in {SETTINGS} first")
+    agent.change_tags({**dict.fromkeys(deleted), **parse_tags(options.tags)})
+    say("\n".join(_pairs(agent.own().tags)))
+
+
+def add_service(options: argparse.Namespace) -> None:
+    """Announce another service of this machine, and wait until it is served. A failure restores the tags."""
+    agent, name = machine.local_agent(), options.service
+    own, tags = agent.own(), {f"service.{name}": "yes", f"port.{name}": str(options.port)}
+    joining.require_answer(split_endpoint(own.endpoint, GOSSIP_PORT)[0], options.port)
+    is_drained = any(own.state(key) != "ready" for key in ("state", deploy.state_tag(name)))
+    agent.change_tags(tags)
+    try:
+        problems = deploy.wait_back(options, name, options.timeout, time.monotonic(), drained=is_drained)
+        if problems == [NO_SERVICE]:
+            problems = [
+                f'no balancer has a service {name} for this node: give it match = {{ "service.{name}" = "yes" }}'
+            ]
+        deploy.require_none(problems, "the tags are as they were")
+    except BaseException:
+        agent.change_tags({key: own.tags.get(key) for key in tags})
+        raise
+    say(f"{own.node} serves {name} on port {options.port}")
+
+
+def _pairs(tags: Mapping[str, str]) -> list[str]:
+    return [printable(f"{key}={value}") for key, value in sorted(tags.items())]
+
+
+def _duration(text: str, unit: str = "s") -> float:
+    """Return the seconds in `90`, `90s`, `1.5 min`, `2h` or `7 days`; `unit` is that of a bare number."""
+    units = "s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?"
+    if not (found := re.fullmatch(rf"([0-9]{{1,9}}(?:\.[0-9]*)?|\.[0-9]+) *({units})?", text.strip().lower())):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90, 90s, 5m, 2h or 7d")
+    return float(found[1]) * SECONDS[(found[2] or unit)[0]]
+
+
+def _port(text: str) -> int:
+    if (port := port_of(text.strip().lower().removeprefix(":").removesuffix("/tcp"))) is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port from 1 to 65535")
+    return port
+
+
+def _host_address(text: str) -> str:
+    """Return an address without the prefix length that `ip address` prints, and without brackets."""
+    return text.strip().partition("/")[0].strip("[]")
+
+
+def _service_name(text: str) -> str:
+    if not SERVICE.fullmatch(text.strip()):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a service name of letters, digits, '.', '_' and '-'")
+    return text.strip()
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="rosterd-node", description="Manages this machine as a node of a cluster.")
+    commands = parser.add_subparsers(required=True, metavar="COMMAND")
+
+    def command(name: str, act: Callable[[argparse.Namespace], int | None], summary: str) -> argparse.ArgumentParser:
+        added = commands.add_parser(name, help=summary, description=summary)
+        added.set_defaults(act=act)
+        return added
+
+    entering = command("join", joining.join, "join the cluster of a token")
+    entering.add_argument("token", metavar="TOKEN", help="- for standard input, @FILE for a file")
+    entering.add_argument(
+        "--role", required=True, type=str.strip, help="the tag that a service of the balancer matches"
+    )
+    entering.add_argument("--port", type=_port, help="the port of the web server")
+    creating = command("create", joining.create, "begin a cluster; `rosterd init` does it on the first balancer")
+    creating.set_defaults(role=BALANCER, port=None)
+    for one in (entering, creating):
+        one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
+        one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")
+        one.add_argument("--tag", action="append", default=[], metavar="KEY=VALUE", help="another tag; repeatable")
+        one.add_argument("--dry-run", action="store_true", help="print the files that would be written")
+    showing = command("status", status, "show the tags, and whether each balancer serves this node")
+    showing.add_argument("--json", action="store_true", help="print JSON")
+    draining = command("drain", deploy.drain, "stop new requests, for example before an update")
+    readying = command("ready", deploy.ready, "return to service after a new health check, and wait until it is back")
+    for one, until in ((draining, "until the node is idle"), (readying, "for each step; 0 does not wait")):
+        one.add_argument("--service", type=_service_name, metavar="NAME", help="only in this service")
+        one.add_argument("--wait", type=_duration, nargs="?", const=math.inf, metavar="SECONDS", help=f"wait {until}")
+    tagging = command("tag", tag, "set, delete and print tags")
+    tagging.add_argument("tags", nargs="*", metavar="KEY=VALUE")
+    tagging.add_argument("--delete", action="append", default=[], metavar="KEY", help="delete a tag; repeatable")
+    adding = command("service", add_service, "serve another service, on its own port")
+    adding.add_argument("service", type=_service_name, metavar="NAME", help="its name in the balancer's settings")
+    adding.add_argument("--port", type=_port, required=True, help="its port on this machine")
+    leaving = command("leave", leave, "drain, wait until the node is idle, and leave the cluster for good")
+    leaving.add_argument("--force", action="store_true", help="leave at once; requests may fail")
+    timeouts = {
+        entering: SERVED_WITHIN_S,
+        adding: SERVED_WITHIN_S,
+        leaving: deploy.WAIT_S,
+        draining: None,
+        readying: None,
+    }
+    for one, seconds in timeouts.items():
+        longest = f"longest wait for the balancers [default: {seconds or deploy.WAIT_S:g}]"
+        one.add_argument("--timeout", type=_duration, default=seconds, metavar="SECONDS", help=longest)
+        skip = "go on without this balancer if it cannot tell; repeatable"
+        one.add_argument("--skip-balancer", action="append", default=[], type=str.strip, metavar="NAME", help=skip)
+    printing = command("token", token, "print a token for `rosterd-node join` and `rosterd init --join`")
+    printing.add_argument(
+        "--hours",
+        dest="valid_s",
+        metavar="HOURS",
+        type=lambda text: _duration(text, "h"),
+        default="24",
+        help="how long it is valid [default: 24]",
+    )
+    return parser
+
+
+def main(arguments: list[str]) -> int:
+    """Run a command, and return its exit code."""
+    options = _parser().parse_args(arguments)
+    try:
+        if os.geteuid() != 0 and not getattr(options, "dry_run", False):
+            raise NotDoneError("this needs the agent's keys and files: run it as root")  # noqa: TRY301  one place prints
+        return options.act(options) or 0
+    except (NotDoneError, AgentError, SettingsFileError, TagError, TokenError, OSError) as error:
+        sys.stderr.write(f"rosterd-node: {error}\n")
+    except KeyboardInterrupt:
+        sys.stderr.write("rosterd-node: interrupted; `rosterd-node status` shows the state of this machine\n")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

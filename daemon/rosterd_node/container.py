@@ -1,0 +1,257 @@
+"""Starts a node in a container: creates its folders and keys, and then runs supervisord in this process.
+
+    python -m rosterd_node.container DEFINITION [COMMAND...]     such as webapp/supervisord.conf
+
+A definition that runs any app, `app.conf`, takes the app's command from NODE_COMMAND: that is COMMAND, quoted.
+Places and keys are named by the environment, as compose/Dockerfile sets it. Rules:
+
+- The file system of a container is read-only but for what is mounted: what a mount begins without is made here.
+- The cluster's keys lie on a volume that nodes can only read; `rosterd_node.keys` makes them in a container of its own,
+  and a node waits for them. A container that is alone, without that volume, makes its own: of two at once one wins, and
+  both use its keys. The RPC key never leaves the container.
+- The agent gets a keyring of its own with the shared gossip key, and keeps it up to date while the key is replaced.
+- What a node has not yet handed to the log collector lies in a directory of its own on a volume that outlives it. What
+  nodes that are long gone left there is removed: a volume may have had another node before.
+- The kernel drops each signal for which the first process of a container has no handler. So SIGTERM has one from the
+  beginning until supervisord sets its own, which it does in the same process: a program that is executed has none.
+- NODE, the name that people know the node by, is the container's host name unless it is given.
+- A container on several networks says by NODE_HOST, its name on one of them, at which address its agent is a member.
+- The engine hands out addresses anew, so a balancer's stored servers are disabled before HAProxy reads them.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import errno
+import json
+import os
+import re
+import runpy
+import secrets
+import shlex
+import shutil
+import signal
+import socket
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from types import FrameType
+
+KEY_BYTES = 32
+GONE_S = 14 * 86_400.0
+"""A node with an older spool is considered removed."""
+
+SHARED_KEYS = ("SERF_ENCRYPT_KEY_FILE", "WEBAPP_SECRET_FILE")
+OWN_KEYS = ("SERF_RPC_AUTH_FILE",)
+SUPERVISORD = "/usr/bin/supervisord"
+"""Debian's; NODE_SUPERVISORD names another one."""
+
+COLLECTOR = "logs"
+
+STABLE_ADDRESSES = "ROSTERD_POLICY__STABLE_ADDRESSES"
+FALSE = ("false", "f", "no", "n", "off", "0")
+STORED_CONFIGS = ("haproxy.cfg", "haproxy.cfg.good", ".haproxy.cfg.pending")
+"""The file that HAProxy starts from, and the copies that rosterd may put in its place."""
+
+_SECTIONS = ("backend", "listen", "peers", "ring")
+"""The sections that can have `server` lines."""
+_CONFIG_HASH = re.compile(r"""^(\s*description\s+["']?rosterd:)[^\s"']+""", re.MULTILINE)
+_COMMENT = re.compile(r"""(\\.|"(?:\\.|[^"\\])*"|'[^']*')|#.*""")
+"""Its group has the escaped and quoted texts, in which `#` begins no comment."""
+_IP_ADDRESS = re.compile(r"(?:ipv[46]@)?(?:[0-9.]+(?::\d+)?|\[?[0-9a-f]*:[0-9a-f]*:[]0-9a-f:.]*)$", re.IGNORECASE)
+
+EXIT_CANNOT = 2
+KEY_WITHIN_S = 60.0
+POLL_S = 0.1
+
+
+def prepare(environ: Mapping[str, str]) -> dict[str, str]:
+    """Create missing directories and keys, and return the environment of the node's programs.
+
+    Raises:
+        OSError: the path in the error cannot be written, or NODE_HOST does not resolve.
+    """
+    node = environ.get("NODE") or socket.gethostname()
+    spool = Path(environ["NODE_SPOOL"]) / node
+    for place in (Path(environ["NODE_LOGS"]), spool):
+        place.mkdir(parents=True, exist_ok=True)
+    forget_gone(spool)
+    if environ.get(STABLE_ADDRESSES, "true").lower() in FALSE:
+        disable_stored_servers(Path(environ["NODE_STATE"]))
+    for variable in (*SHARED_KEYS, *OWN_KEYS):
+        if environ.get(variable):
+            make_or_await_key(Path(environ[variable]), KEY_WITHIN_S)
+    collector = log_collector(environ)
+    own = {"NODE": node, "NODE_SPOOL": str(spool), "LOGS_HOST": collector, "LOGS_FORWARD": "on" if collector else "off"}
+    if environ.get("SERF_ENCRYPT_KEY_FILE"):
+        keyring = Path(environ["NODE_RUN"]) / "keyring"
+        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
+        own["SERF_KEYRING_FILE"] = str(keyring)
+    if environ.get("NODE_HOST"):
+        own["NODE_ADDRESS"] = address_of(environ["NODE_HOST"])
+    return {**environ, **own}
+
+
+def log_collector(environ: Mapping[str, str]) -> str:
+    """Return the host of the log collector; empty if there is none.
+
+    Without LOGS_HOST it is `logs`, if that name resolves. A node with a volume for unsent lines expects a collector,
+    which may start later.
+    """
+    if "LOGS_HOST" in environ:
+        return environ["LOGS_HOST"]
+    if not Path(environ["NODE_SPOOL"]).is_mount():
+        try:
+            address_of(COLLECTOR)
+        except OSError:
+            return ""
+    return COLLECTOR
+
+
+def address_of(host: str) -> str:
+    """Return the address of a host, with IPv4 preferred; OSError if it does not resolve."""
+    found = [str(answer[4][0]) for answer in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+    return min(found, key=lambda address: ":" in address)
+
+
+def forget_gone(spool: Path) -> None:
+    """Remove the spools beside `spool` that have not been written for long. Errors are ignored."""
+    os.utime(spool)
+    latest = spool.stat().st_mtime
+    for place in spool.parent.iterdir():
+        # Another node may remove it at the same time.
+        with contextlib.suppress(OSError):
+            if latest - max(each.stat().st_mtime for each in (place, *place.iterdir())) > GONE_S:
+                shutil.rmtree(place)
+
+
+def disable_stored_servers(state: Path) -> None:
+    """Rewrite the stored configurations, so that HAProxy listens at once and sends nothing to a stored address."""
+    for path in (state / name for name in STORED_CONFIGS):
+        if not path.is_file():
+            continue
+        stored = path.read_text(encoding="utf-8", errors="surrogateescape")
+        if (text := with_servers_disabled(stored)) == stored:
+            continue
+        with _candidate(path, text) as candidate:
+            shutil.copymode(path, candidate)
+            try:
+                candidate.replace(path)
+            except OSError as error:
+                if error.errno != errno.EBUSY:  # the file is a mount of its own
+                    raise
+                shutil.copyfile(candidate, path)
+
+
+def with_servers_disabled(config: str) -> str:
+    """Return a configuration in which each server at an IP address is out until rosterd puts it back.
+
+    Weight 0 tells rosterd that this is no manual override; a line that is disabled already may be one, and stays. A
+    static server looks like a member's, and returns only by a reload, which the changed config hash causes.
+    """
+    lines, section = config.split("\n"), ""
+    for number, line in enumerate(lines):
+        content = _COMMENT.sub(r"\1", line).rstrip()
+        match content.split():
+            case ["server", _, address, *options] if section in ("backend", "listen"):
+                if _IP_ADDRESS.match(address) and "disabled" not in options:
+                    lines[number] = f"{content} weight 0 disabled"
+            case [keyword, *_] if keyword in _SECTIONS:
+                section = keyword
+    disabled = "\n".join(lines)
+    return config if disabled == config else _CONFIG_HASH.sub(r"\1unconfirmed", disabled)
+
+
+def make_or_await_key(path: Path, within_s: float) -> None:
+    """Create the key, or wait for it if this container can only read.
+
+    Raises:
+        OSError: the key cannot be written; or it is still missing after `within_s` seconds.
+    """
+    try:
+        make_key(path)
+    except OSError as error:
+        if error.errno != errno.EROFS:
+            raise
+        await_key(path, within_s)
+
+
+def await_key(path: Path, within_s: float) -> None:
+    """Wait for the key; FileNotFoundError if it is missing after `within_s` seconds."""
+    give_up_at = time.monotonic() + within_s
+    while not path.exists():
+        if time.monotonic() > give_up_at:
+            reason = f"no key after {within_s:g} s; the service `keys` makes it"
+            raise FileNotFoundError(errno.ENOENT, reason, str(path))
+        time.sleep(POLL_S)
+
+
+def make_key(path: Path) -> None:
+    """Create a key if it is missing. The file is written completely or not at all, and only its owner can read it."""
+    if path.exists():
+        return
+    key = base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
+    # If another node is faster, its key is that of the cluster.
+    with _candidate(path, key) as candidate, contextlib.suppress(FileExistsError):
+        path.hardlink_to(candidate)
+
+
+def replace_key(path: Path, key: str) -> None:
+    """Replace the present key. The file is written completely or not at all, and only its owner can read it."""
+    with _candidate(path, key) as candidate:
+        candidate.replace(path)
+
+
+@contextlib.contextmanager
+def _candidate(path: Path, text: str) -> Iterator[Path]:
+    """Write a text to a temporary file beside its path, and remove that file afterwards."""
+    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
+    candidate = Path(name)
+    try:
+        with os.fdopen(descriptor, "w", encoding="utf-8", errors="surrogateescape") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        candidate.chmod(0o400)
+        yield candidate
+    finally:
+        candidate.unlink(missing_ok=True)
+
+
+def write_keyring(path: Path, key: str) -> None:
+    """Write the keyring for the start of Serf. The one of an earlier start may have an old key."""
+    path.unlink(missing_ok=True)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    with os.fdopen(descriptor, "w", encoding="ascii") as file:
+        json.dump([key.strip()], file)
+
+
+def main() -> None:
+    """Prepare the node, and replace this process by supervisord."""
+    signal.signal(signal.SIGTERM, _end)
+    try:
+        os.environ.update(prepare(os.environ))
+    except OSError as error:
+        sys.stderr.write(f"container: {error}\n")
+        sys.exit(EXIT_CANNOT)
+    program = os.environ.get("NODE_SUPERVISORD", SUPERVISORD)
+    _, definition, *command = sys.argv
+    if command:
+        os.environ["NODE_COMMAND"] = shlex.join(command)
+    sys.argv = [program, "-c", definition]
+    runpy.run_path(program, run_name="__main__")
+
+
+def _end(_number: int, _frame: FrameType | None) -> None:
+    """End at once, because no program of the node has started."""
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

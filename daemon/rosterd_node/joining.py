@@ -1,0 +1,274 @@
+"""`rosterd-node create` and `join`: make this machine a member of a cluster.
+
+- A token is read from standard input or a file, never from the command line, which every user of the machine can read.
+- A join that fails leaves the machine as it was. The next join repairs a join that was killed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import contextlib
+import math
+import os
+import secrets
+import socket
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+from rosterd_node import deploy, machine
+from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
+from rosterd_node.console import NotDoneError, say, wait
+from rosterd_node.endpoints import join_endpoint, split_endpoint
+from rosterd_node.join_token import Token, read
+from rosterd_node.local_agent import AgentError
+from rosterd_node.machine import DEBIAN_UNIT, UNIT, read_own
+from rosterd_node.membership import (
+    KEYRING,
+    SETTINGS,
+    Node,
+    files_of,
+    is_described,
+    namesakes,
+    variables_of,
+)
+from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
+from rosterd_node.tags import parse_tags, require_room
+from rosterd_node.verdicts import NO_SERVICE, Verdict, not_back
+
+STATS_PORT = 1936
+KEY_BYTES = 32
+CONNECT_S = 3.0
+JOINED_WITHIN_S = 20.0
+
+
+def create(options: argparse.Namespace) -> None:
+    """Create a cluster with this machine. A key that an interrupted attempt has written is used again."""
+    key = machine.own_key()
+    if not key and os.access(KEYRING, os.R_OK):  # a dry run may have no access
+        raise NotDoneError(
+            f"{KEYRING} is damaged, and with a new key this machine would be alone: run `rosterd-node token` on "
+            "another balancer, and `rosterd init --join` here; or remove the file to create another cluster"
+        )
+    _set_up(_node(options, (), key or _new_key()), options)
+
+
+def join(options: argparse.Namespace) -> None:
+    """Join a cluster, and wait until its balancers serve this machine."""
+    token = _read_token(options.token)
+    if options.port:
+        require_answer(_address(options, token.seeds) or "127.0.0.1", options.port)
+    _require_seed(token.seeds)
+    _set_up(_node(options, token.seeds, token.key), options)
+
+
+def _read_token(source: str) -> Token:
+    """Read the token from standard input (`-`) or a file (`@FILE`)."""
+    if source == "-":
+        return read(sys.stdin.buffer, time.time())
+    if source.startswith("@"):
+        with Path(source[1:]).open("rb") as file:
+            return read(file, time.time())
+    raise NotDoneError(
+        "every user of this machine can read a command line: give - or @FILE instead of the token, and the token "
+        "on standard input or in the file"
+    )
+
+
+def _new_key() -> str:
+    return base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
+
+
+def _node(options: argparse.Namespace, seeds: tuple[str, ...], key: str) -> Node:
+    address = _address(options, seeds)
+    if options.address is None and address and is_found_by_serf(address):
+        address = None
+    name = options.name or socket.gethostname()
+    return Node(name, options.role, options.port, address, seeds, key, parse_tags(options.tag))
+
+
+def _address(options: argparse.Namespace, seeds: tuple[str, ...]) -> str | None:
+    return options.address or own_address(seeds, outer_addresses())
+
+
+def _set_up(node: Node, options: argparse.Namespace) -> None:
+    """Write the files, start the agent, and wait until the cluster has the node. A failure restores what was there."""
+    _check(node)
+    if options.dry_run:
+        sys.stdout.writelines(file.shown for file in files_of(node))
+        return
+    if SETTINGS.exists():
+        machine.local_agent()  # a damaged or newer file is not replaced
+    if machine.is_member() and not _needs_other_key(node):
+        _join_again(node)
+        return
+    if node.tags:
+        node = replace(node, tags={**machine.saved_tags(), **node.tags})
+        _check(node)
+    machine.require_no_other_agent()
+    runs_debian_unit = machine.systemctl("is-enabled", "--quiet", DEBIAN_UNIT) == 0
+    before, starts = machine.present_files(), machine.systemctl("is-enabled", "--quiet", UNIT) == 0
+    try:
+        if before:
+            machine.systemctl("stop", UNIT)
+        machine.write(files_of(node, read_own(SETTINGS) if SETTINGS.exists() else ""))
+        machine.start_agent()
+        _wait_for_cluster(node)
+        began = time.monotonic()
+        is_accepted = node.port is not None and _wait_until_accepted(node, options)
+    except BaseException:
+        machine.tear_down()
+        if runs_debian_unit:
+            machine.systemctl("enable", "--now", "--quiet", DEBIAN_UNIT)
+        machine.write(before)
+        if before and starts:
+            with contextlib.suppress(NotDoneError):  # it may be the agent that did not start before
+                machine.start_agent()
+        raise
+    if is_accepted:  # requests may be flowing, so the join is not undone any more
+        _wait_for_traffic(node, options, began)
+
+
+def _join_again(node: Node) -> None:
+    if not node.tags or node.tags.items() <= machine.local_agent().own().tags.items():
+        say(f"{node.name} is a member already; nothing was changed")
+        return
+    machine.local_agent().change_tags(node.tags)
+    say(f"{node.name} is a member already; its tags were changed")
+
+
+def _needs_other_key(node: Node) -> bool:
+    """Return True if this member was away while the gossip key was changed, and False if it has the right key.
+
+    Raises:
+        NotDoneError: the machine is in another cluster, is another node of this one, or is cut off.
+    """
+    if not is_described(node, machine.local_agent().settings):
+        raise NotDoneError("this machine is in a cluster already, in another way: run `rosterd-node leave` first")
+    if node.key == machine.own_key():
+        if node.seeds and not wait(_sees_balancer, JOINED_WITHIN_S):
+            raise NotDoneError(
+                "this machine has joined before and sees no balancer: if the gossip key was changed, a new token of "
+                "`rosterd-node token` has it"
+            )
+        return False
+    if _sees_balancer():
+        raise NotDoneError(
+            "this machine is in a cluster with another gossip key than the token has: if the key was changed, a new "
+            "token of `rosterd-node token` has it; to join another cluster, run `rosterd-node leave` first"
+        )
+    say("this machine has an old gossip key, and joins again with that of the token")
+    return True
+
+
+def _check(node: Node) -> None:
+    """Check the settings with the agent's own reader, before anything is written."""
+    try:
+        read_settings({**variables_of(node), "NODE_RUN": "/"})
+    except AgentSettingsError as error:
+        options = {"NODE": "--name", "SERF_ROLE": "--role", "NODE_ADDRESS": "--address"}
+        problems = (problem.partition(": ") for problem in error.problems)
+        raise NotDoneError("; ".join(f"{options.get(key, key)}: {text}" for key, _, text in problems)) from None
+    fixed = {"node": node.name, "role": node.role, "port": str(node.port)}
+    require_room({**node.tags, **fixed})
+
+
+def _wait_for_cluster(node: Node) -> None:
+    if not wait(_sees_balancer if node.seeds else _own_agent_answers, JOINED_WITHIN_S):
+        if not node.seeds:
+            raise NotDoneError(f"the agent does not answer: `journalctl -u {UNIT}` says why")
+        raise NotDoneError(
+            f"{', '.join(node.seeds)} did not let this node in within {JOINED_WITHIN_S:g} s: the token may have the "
+            f"key of another cluster or an old key, or port {GOSSIP_PORT} may be closed for UDP between the two"
+        )
+    members = machine.local_agent().members()
+    if others := namesakes(members, machine.local_agent().own(members)):
+        raise NotDoneError(f"there is a node {node.name} already, {others[0]}: choose another name with --name")
+    say(f"{node.name} is a member of the cluster")
+    if node.address and not is_private(node.address):
+        say(_public_address(node))
+
+
+def _public_address(node: Node) -> str:
+    """Return what an operator has to do about a machine that the whole internet reaches."""
+    ports = f"{GOSSIP_PORT} (TCP and UDP)" + (f" and {node.port}" if node.port else f" and {STATS_PORT} (statistics)")
+    return (
+        f"{node.address} is a public address: have the firewall open port {ports} for the machines of the cluster "
+        "alone, or choose a private address with --address"
+    )
+
+
+def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
+    """Wait until one balancer has the node as a working server; return False if none of them can tell."""
+    last: dict[str, Verdict] = {}
+
+    def is_accepted() -> bool:
+        last.update(machine.local_agent().verdicts())
+        return any(verdict.accepts for verdict in last.values())
+
+    if wait(is_accepted, options.timeout):
+        return True
+    known = {name: verdict for name, verdict in last.items() if not (verdict.unknown or verdict.is_older)}
+    if not known:
+        say("\n".join([f"whether {node.name} is served is not known", *not_back(last, (), math.inf)]))
+        return False
+    problems = not_back(known, (), math.inf, drained=True)
+    if problems == [NO_SERVICE]:
+        raise NotDoneError(f"no service of the balancer takes the role {node.role}: see `match` in its settings")
+    raise NotDoneError(f"{node.name} is not served, and has left again: {'; '.join(problems)}")
+
+
+def _wait_for_traffic(node: Node, options: argparse.Namespace, began: float) -> None:
+    if (state := machine.local_agent().own().state("state")) != "ready":
+        say(f"{node.name} has the tag state={state}, and gets no requests")
+    elif problems := deploy.wait_back(options, None, options.timeout, -math.inf):  # each check of a new member is new
+        say("\n".join([f"{node.name} has joined, but is not in service on every balancer", *problems]))
+    else:
+        say(f"{node.name} gets requests, after {time.monotonic() - began:.1f} s")
+
+
+def require_answer(address: str, port: int) -> None:
+    try:
+        socket.create_connection((address, port), CONNECT_S).close()
+    except OSError as error:
+        raise NotDoneError(
+            f"nothing answers at {join_endpoint(address, port)} ({error.strerror or error}): start the web "
+            "server, and have it listen there"
+        ) from None
+
+
+def _require_seed(seeds: tuple[str, ...]) -> None:
+    """Require that one seed takes a connection at its gossip port."""
+    problems = []
+    for seed in seeds:
+        host, port = split_endpoint(seed, GOSSIP_PORT)
+        try:
+            socket.create_connection((host, port), CONNECT_S).close()
+        except OSError as error:
+            problems.append(f"{join_endpoint(host, port)} ({error.strerror or error})")
+        else:
+            return
+    raise NotDoneError(
+        f"no balancer answers: {', '.join(problems)}; is it up, and is port {GOSSIP_PORT} open between the two, "
+        "TCP and UDP?"
+    )
+
+
+def _own_agent_answers() -> bool:
+    try:
+        machine.local_agent().own()
+    except AgentError:
+        return False
+    return True
+
+
+def _sees_balancer() -> bool:
+    """Return True if this machine's agent knows an alive balancer other than this machine."""
+    try:
+        members = machine.local_agent().members()
+        own = machine.local_agent().own(members)
+    except AgentError:
+        return False
+    return any(member.is_balancer and member.is_alive and member != own for member in members)

@@ -1,0 +1,261 @@
+"""Starts this node's Serf agent: writes its configuration from the environment, and executes `serf` in this process.
+
+The variables are those of agent_settings.py. Rules:
+
+- Every start is a new incarnation with a name of its own: NODE and a random suffix. Serf would refuse a name that it
+  still holds for alive, and hide for long one that it holds for failed.
+- The node's own address is left out of the join list: Serf would join itself and never try again.
+- With a snapshot the agent joins again the members that it knew: the others do not look for a node that has left. Serf
+  would do so itself, and take its own last name for another member.
+- Tags live in a file, so that an operator's `serf tags` (say `state=drain`) outlives a crash of the agent. What the
+  environment says of `node`, `role` and `port` always wins; its further tags are only where a node begins.
+- A setting that would be misread, or that leaves no room for `state=drain`, is refused at the first start. Later it is
+  a warning: a node that has run before must come back, also after an upgrade.
+- A node with a service can be drained: its agent answers the query of state_handler.py. Others have no handler, and so
+  none that could hold their agent up.
+- Secrets are in files of mode 0600, never on a command line.
+- A supervisor that stands still does not block the agent: a relay is between the two (log_relay.py).
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import shlex
+import shutil
+import socket
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias
+
+from rosterd_node import log_relay, state_handler
+from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
+from rosterd_node.endpoints import join_endpoint, split_endpoint
+from rosterd_node.membership import BALANCER
+from rosterd_node.tags import MAX_BYTES, TagError, encoded_size, fitting, require_room
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+    Resolve: TypeAlias = Callable[[str], Sequence[str]]
+
+LONGEST_SERVICE_WAIT_S = 10.0
+SERVICE_POLL_S = 0.02
+EXIT_SETTINGS = 2
+
+_FIXED_BY = {"node": "NODE", "role": "SERF_ROLE", "port": "SERVICE_PORT"}
+
+# --- 1: the configuration ---------------------------------------------------------------------------------------
+
+
+def agent_config(settings: AgentSettings, suffix: str, join: Sequence[str]) -> dict[str, object]:
+    """Return Serf's configuration for one incarnation. `join` has addresses of other nodes only."""
+    config: dict[str, object] = {
+        "node_name": f"{settings.node}-{suffix}",
+        "bind": join_endpoint(settings.address or "0.0.0.0", settings.gossip_port),  # noqa: S104  the documented default
+        "rpc_addr": settings.rpc_address,
+        "tags_file": str(settings.run / "serf-tags.json"),
+        # `local` loses gossip in small clusters and `wan` sees a crash late, on one machine too.
+        "profile": "lan",
+        "leave_on_terminate": True,
+        "retry_join": list(join),
+        "retry_interval": "1s",
+        # A node that left never returns under its name, so it need not be remembered for a day; one that failed may
+        # be on the far side of a broken network, so Serf looks for it longer.
+        "tombstone_timeout": "10m",
+        "reconnect_timeout": "1h",
+    }
+    if settings.port is not None:
+        # It inherits the agent's environment, and finds the RPC and its key by the same variables as this program.
+        program = shlex.join([sys.executable, "-I", "-S", state_handler.__file__])
+        config["event_handlers"] = [f"query:{state_handler.QUERY}={program}"]
+    if settings.snapshot:
+        config |= {"snapshot_path": str(settings.snapshot), "rejoin_after_leave": True}
+    if settings.rpc_auth:
+        config["rpc_auth"] = settings.rpc_auth
+    if settings.keyring:
+        config["keyring_file"] = str(settings.keyring)
+    elif settings.encrypt_key:
+        config["encrypt_key"] = settings.encrypt_key
+    return config
+
+
+def agent_tags(settings: AgentSettings, remembered: Mapping[str, str]) -> dict[str, str]:
+    """Return the tags for the start. An operator's tags have priority over the environment's further tags.
+
+    Raises:
+        AgentSettingsError: the tags are longer than Serf's limit; or it is the first start, and a setting is doubtful.
+    """
+    fixed = {"node": settings.node, "role": settings.role}
+    if settings.port is not None:
+        fixed["port"] = str(settings.port)
+    given = dict(settings.tags) | fixed
+    if (size := encoded_size(given)) > MAX_BYTES:
+        raise AgentSettingsError(
+            [f"SERF_TAGS: all tags together have {size} bytes encoded, more than {MAX_BYTES}: shorten or delete some"]
+        )
+    doubts = [*settings.doubts, *_tag_doubts(settings, fixed)]
+    if doubts and not remembered:
+        raise AgentSettingsError(doubts)
+    wanted = {**given, **remembered, **fixed}
+    # Without its port, a server would get the requests of another service.
+    tags = fitting(wanted, {key: value for key, value in given.items() if key in fixed or key.startswith("port.")})
+    doubts += (
+        f"dropped the tag {key}={value[:64]}, since Serf allows {MAX_BYTES} bytes for all tags"
+        for key, value in wanted.items()
+        if tags.get(key) != value
+    )
+    sys.stderr.write("".join(f"serf agent: {doubt}\n" for doubt in doubts))
+    return tags
+
+
+def _tag_doubts(settings: AgentSettings, fixed: Mapping[str, str]) -> Iterator[str]:
+    used = dict(settings.tags) | dict(fixed)
+    for key, value in settings.tags:
+        if used[key] != value:
+            winner = _FIXED_BY[key] if key in fixed else f"{key}={used[key]}"
+            yield f"SERF_TAGS: {key}={value} has no effect beside {winner}: remove one"
+    if settings.role != BALANCER:
+        try:
+            require_room(used)
+        except TagError as error:
+            yield f"SERF_TAGS: {error}"
+
+
+def others(entries: Iterable[str], own_addresses: frozenset[str], gossip_port: int, resolve: Resolve) -> list[str]:
+    """Return the addresses to join: names are resolved, and duplicates and this node are removed.
+
+    A name that does not resolve yet is kept, so that Serf tries it again.
+    """
+    found: dict[str, None] = {}
+    for entry in entries:
+        host, port = split_endpoint(entry, gossip_port)
+        addresses = resolve(host)
+        if not addresses:
+            found[entry] = None
+        for address in addresses:
+            if (address, port) not in {(own, gossip_port) for own in own_addresses}:
+                found[join_endpoint(address, port)] = None
+    return list(found)
+
+
+def last_members(snapshot: str) -> list[str]:
+    """Return the gossip addresses of the members that were alive at the end of Serf's snapshot."""
+    alive: dict[str, str] = {}
+    for line in snapshot.splitlines():
+        kind, _, rest = line.partition(": ")
+        if kind == "alive":
+            name, _, address = rest.rpartition(" ")
+            alive[name] = address
+        elif kind == "not-alive":
+            alive.pop(rest, None)
+    return list(dict.fromkeys(alive.values()))
+
+
+# --- 2: this machine --------------------------------------------------------------------------------------------
+
+
+def resolve_host(host: str) -> list[str]:
+    """Return all present addresses of a host; none if it does not resolve."""
+    try:
+        answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):  # the latter for an empty or overlong label
+        return []
+    return list(dict.fromkeys(str(answer[4][0]) for answer in answers))
+
+
+def own_addresses(bound: str | None) -> frozenset[str]:
+    """Return the address that the agent binds, or all addresses of this host if it binds them all."""
+    if bound is not None:
+        return frozenset({bound})
+    return frozenset(["127.0.0.1", "::1", *resolve_host(socket.gethostname())])
+
+
+def is_own(address: str) -> bool:
+    """Return True for an address of this machine. A packet to it would have the same source address."""
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as trial:
+        try:
+            trial.connect((address, GOSSIP_PORT))
+        except OSError:  # no route leads to the address
+            return False
+        return str(trial.getsockname()[0]) == address
+
+
+def remembered_members(path: Path | None) -> list[str]:
+    """Return the members that this node's last agent knew, without itself. The file is removed before Serf reads it."""
+    if path is None:
+        return []
+    try:
+        known = last_members(path.read_text(encoding="utf-8", errors="replace"))
+        path.unlink()
+    except OSError:
+        return []
+    return [one for one in known if not is_own(split_endpoint(one, GOSSIP_PORT)[0])]
+
+
+def remembered_tags(path: Path) -> dict[str, str]:
+    """Return the tags of this node's last agent; none if there was none, or if it crashed while it wrote them."""
+    try:
+        tags = json.loads(path.read_text(encoding="utf-8-sig"))
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError) as error:
+        sys.stderr.write(f"serf agent: {path} cannot be read ({error}): set the node's state and tags again\n")
+        return {}
+    return {str(key): str(value) for key, value in tags.items()} if isinstance(tags, dict) else {}
+
+
+def write_private(path: Path, content: object) -> None:
+    """Write JSON completely or not at all. Only its owner can read it."""
+    candidate = path.with_name(path.name + ".new")
+    candidate.unlink(missing_ok=True)
+    descriptor = os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        json.dump(content, file, indent=1)
+    candidate.replace(path)
+
+
+def wait_for_service(address: str, port: int) -> bool:
+    """Wait until a program listens there, for 10 s at most, so that a node joins when it can answer.
+
+    A node without its service may join too: HAProxy's checks keep traffic away from it.
+    """
+    deadline = time.monotonic() + LONGEST_SERVICE_WAIT_S
+    while time.monotonic() < deadline:
+        try:
+            socket.create_connection((address, port), timeout=1).close()
+        except OSError:
+            time.sleep(SERVICE_POLL_S)
+            continue
+        return True
+    return False
+
+
+def main() -> None:
+    """Write the configuration, and replace this process by `serf`."""
+    serf = shutil.which("serf")
+    try:
+        if serf is None:
+            raise AgentSettingsError(["PATH: there is no program `serf`; install the package serf"])  # noqa: TRY301  one place prints
+        settings = read_settings(os.environ)
+        tags = agent_tags(settings, remembered_tags(settings.run / "serf-tags.json"))
+    except AgentSettingsError as error:
+        sys.stderr.write("".join(f"serf agent: {problem}\n" for problem in error.problems))
+        sys.exit(EXIT_SETTINGS)
+    entries = (*settings.join, *remembered_members(settings.snapshot))
+    join = others(entries, own_addresses(settings.address), settings.gossip_port, resolve_host)
+    write_private(settings.run / "serf-tags.json", tags)
+    write_private(settings.run / "serf.json", agent_config(settings, secrets.token_hex(3), join))
+    if settings.port is not None:
+        wait_for_service(settings.address or "127.0.0.1", settings.port)
+    log_relay.start()
+    os.execv(serf, [serf, "agent", f"-config-file={settings.run / 'serf.json'}"])  # noqa: S606  replaces this process by the agent
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except KeyboardInterrupt:  # stopped while it waited: the node has not joined, and so need not leave
+        sys.exit(0)
