@@ -283,10 +283,10 @@ STEPS = (
 
 
 def with_header(template: str) -> str:
-    """Return the template with another response header, directly below the first line of the traffic frontend."""
+    """Return the template with another response header, in the block or section of the frontend."""
     lines = template.splitlines(keepends=True)
     for number, line in enumerate(lines):
-        if line.startswith("frontend "):
+        if line.startswith(("{% block frontend %}", "frontend ")):
             header = f"    http-response set-header x-demo {MARK}\n"
             return "".join([*lines[: number + 1], header, *lines[number + 1 :]])
     raise StepFailedError("the template has no frontend to edit")

@@ -82,7 +82,7 @@ class EditedBalancer:
         """Make HAProxy read the certificates itself at its start."""
         self._first = self.cluster.daemon.settings.read_text(encoding="utf-8")
         self._reloads_for_certificates = True
-        template, bind = self.cluster.daemon.template, "    bind {{ proxy.http_bind }}\n"
+        template, bind = self.cluster.daemon.template, "{% block frontend %}\n"
         text = template.read_text(encoding="utf-8")
         replace(template, text.replace(bind, f"{bind}    bind {self.address}:{TLS_PORT} ssl crt {self.folder}\n"))
 

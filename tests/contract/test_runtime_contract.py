@@ -45,13 +45,13 @@ from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.reconcile.state import HAProxyState
 from rosterd.settings import ProxySettings, ServiceSettings
 from tests.contract.subjects import KINDS, Subject, simulated, socket_of, subject
-from tests.support.balancer import TEMPLATE
 from tests.support.certificate import Certificate
 from tests.support.desired import addition_in, parsed_desired
 from tests.support.haproxy_fake import HAProxyFake, Mood
 from tests.support.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
 from tests.support.loopback import free_address
 from tests.support.rendering import compile_template, render
+from tests.support.shipped import SHIPPED_SOURCE
 from tests.support.web_server import WebServer
 
 WITHIN_S = 60.0
@@ -474,9 +474,7 @@ class TestSameAsInTheFile:
         """The fields are those of `show servers state` and `show stat`, with and without additional options."""
         haproxy = HAProxyProcess(tmp_path)
         server = server_at(web.address, web.port)
-        source = TEMPLATE.read_text(encoding="utf-8").replace(
-            " id {{ server.id }}", f" id {{{{ server.id }}}}{server_options}"
-        )
+        source = SHIPPED_SOURCE.replace(" id {{ server.id }}", f" id {{{{ server.id }}}}{server_options}")
         text = render(
             compile_template(source, "template"),
             "0123456789abcdef",

@@ -40,9 +40,9 @@ from tests.support.command_line import command_names
 from tests.support.insight import answering
 from tests.support.members import record, table_of
 from tests.support.reports import EARLY, each_status
+from tests.support.shipped import SHIPPED_SOURCE
 
 TREE = Path(__file__).parents[2]
-TEMPLATE = TREE / "haproxy" / "haproxy.cfg.j2"
 NODES = ServiceSettings(name="nodes")
 PROGRAM = str(Path(sys.executable).with_name("rosterd"))
 
@@ -91,7 +91,7 @@ def node(tmp_path: Path) -> Node:
     """A node with the shipped template."""
     node = Node(tmp_path)
     node.write_settings()
-    node.template.write_text(TEMPLATE.read_text(encoding="utf-8"), encoding="utf-8")
+    node.template.write_text(SHIPPED_SOURCE, encoding="utf-8")
     node.members.write_text(printed(replace(EARLY, table=table_of(record("web-1", "10.0.0.1")))), encoding="utf-8")
     return node
 

@@ -16,6 +16,7 @@ from tests.support.balancer import Balancer
 from tests.support.documented import TREE
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
+from tests.support.shipped import SHIPPED_SOURCE
 
 MEMORY_CAP = 400 * 1024**2
 TEMPLATE = TREE / "haproxy" / "haproxy.cfg.j2"
@@ -116,7 +117,7 @@ def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path, monkeypatch):
 
 
 def test_spaces_after_a_tag_are_named_as_the_cause_of_broken_rules():
-    Path("t.j2").write_text(TEMPLATE.read_text().replace("\n", " \n"))
+    Path("t.j2").write_text(SHIPPED_SOURCE.replace("\n", " \n"))
     code, _, errors = rosterd("check", ROSTERD_PROXY__TEMPLATE_FILE="t.j2")
     assert (code, "remove trailing whitespace" in errors.splitlines()[0]) == (4, True), errors
 

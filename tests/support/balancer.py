@@ -41,6 +41,7 @@ from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.island import Island
 from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from tests.support.serf_agent import SerfAgent
+from tests.support.shipped import SHIPPED_SOURCE
 from tests.support.web_server import WebServer
 
 HAPROXY_HOME = Path(__file__).parents[2] / "haproxy"
@@ -340,7 +341,7 @@ class Balancer:
         )
         self.daemon = Daemon(directory, (self.address, ADMIN_PORT), prefix)
         self.template = directory / "haproxy.cfg.j2"
-        self.template.write_text(TEMPLATE.read_text(encoding="utf-8"), encoding="utf-8")
+        self.template.write_text(SHIPPED_SOURCE, encoding="utf-8")
         self.settings = _merged(self._own_settings(), settings or {})
         self.write_settings()
         self._webs: list[WebNode] = []

@@ -7,10 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from rosterd.config import template_variables as rendering
-from rosterd.config.files import shipped_template
+from rosterd.config.files import with_current_shipped
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.server_loops import separated
-from rosterd.config.template import MAX_TEXT, SHIPPED, Part, Template
+from rosterd.config.template import MAX_TEXT, Part, Template
 from rosterd.config.template_engine import compiled, rendered
 from rosterd.config.template_rules import rule_samples
 from rosterd.config.template_types import Variables
@@ -39,7 +39,6 @@ server.port }} id {{ server.id }} weight {{ 0 if server.state.value == 'drain' e
 """
 """The smallest template that follows all rules for templates."""
 
-SHIPPED_SOURCE = shipped_template().source
 EXTENDS = '{% extends "rosterd:shipped" %}\n'
 
 
@@ -60,8 +59,7 @@ def recipes():
 
 def compile_template(source: str, label: str, parts: Iterable[Part] = ()) -> Template:
     """Return a template that compiles; TemplateError names the mistake if it does not."""
-    parts = (*parts, shipped_template()) if f'{{% extends "{SHIPPED}"' in source else parts
-    template = Template(label, source, tuple(sorted(parts, key=lambda part: part.name)))
+    template = with_current_shipped(Template(label, source, tuple(parts)))
     compiled(template)
     return template
 

@@ -15,6 +15,7 @@ from tests.compat.releases import COMMITS, TREE, recorded
 from tests.support import forked_rosterd
 from tests.support.clean_environment import clean_environment
 from tests.support.rendering import compile_template, extending, render
+from tests.support.shipped import SHIPPED_SOURCE
 
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/upgrade.md has the remedy."""
@@ -65,8 +66,7 @@ def test_templates_have_the_variables_of_all_releases(tmp_path):
     assert len(names) > 80
     probes = "".join(f"# {name} {{{{ {name} is defined }}}}\n" for name in sorted(names | {"proxy.no_such_key"}))
     loops = "{% for service in services %}{% for server in service.servers %}{% for route in routes %}\n"
-    shipped = (TREE / "haproxy" / "haproxy.cfg.j2").read_text(encoding="utf-8")
-    (tmp_path / "t.j2").write_text(shipped + loops + probes + "{% endfor %}" * 3, encoding="utf-8")
+    (tmp_path / "t.j2").write_text(SHIPPED_SOURCE + loops + probes + "{% endfor %}" * 3, encoding="utf-8")
     (tmp_path / "s.toml").write_text(
         f'[proxy]\ntemplate_file = "{tmp_path}/t.j2"\nstate_dir = "{tmp_path}"\n[tls]\ncertificates = "{tmp_path}"\n'
         '[[services]]\nname = "nodes"\nhosts = ["a.example"]\n'

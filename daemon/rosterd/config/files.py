@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
 
 from rosterd import compat
-from rosterd.config.template import MAX_SOURCE, SHIPPED, Part, Template, may_include
+from rosterd.config.template import MAX_SOURCE, SHIPPED_PREFIX, Part, Template, plain_includes
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE
 from rosterd.settings import Settings, load, old_names
@@ -77,8 +77,8 @@ class Sources:
                 continue
             file = path.parent / name
             try:
-                if name == SHIPPED:
-                    parts[name] = shipped_template()
+                if name.startswith(SHIPPED_PREFIX):
+                    parts.update((part.name, part) for part in shipped_parts([name]))
                     continue
                 parts[name] = Part(name, read_or_reason(file), str(file))
             except Unreadable as error:
@@ -86,7 +86,8 @@ class Sources:
                 continue
             room -= len(parts[name].source)
             names += _included_names(parts[name].source, str(file)) if room >= 0 else ()
-        files = (path, *(path.parent / name for name in sorted({*parts, *absent} - {SHIPPED})))
+        own = sorted(name for name in (*parts, *absent) if not name.startswith(SHIPPED_PREFIX))
+        files = (path, *(path.parent / name for name in own))
         why = "" if room >= 0 else f"{path}: is larger than {MAX_SOURCE} characters with the files that it includes"
         return TemplateFiles(path, source, why, tuple(parts.values()), absent, files)
 
@@ -98,20 +99,39 @@ class Sources:
         return f"{named}, and there is no settings file {SETTINGS_FILE}: name one with --settings FILE"
 
 
-@cache
-def shipped_template() -> Part:
-    """Return the template that came with this version. Raises `Unreadable`.
+def shipped_parts(names: Iterable[str]) -> tuple[Part, ...]:
+    """Return the shipped files of these names, and all that they include. Raises `Unreadable`."""
+    shipped, found, pending = _shipped(), dict[str, Part](), list(names)
+    while pending:
+        if (name := pending.pop()) not in shipped:
+            raise Unreadable(f"is none of the shipped files, which are {', '.join(shipped)}")
+        if name not in found:
+            found[name] = part = shipped[name]
+            pending += _included_names(part.source, part.label)
+    return tuple(found.values())
 
-    It is read once and not watched: an upgrade replaces it while the old daemon, which lacks its variables, still runs.
-    """
-    path = Path(__file__).with_name("shipped.cfg.j2").resolve()
-    return Part(SHIPPED, read_or_reason(path), str(path))
+
+def with_current_shipped(template: Template) -> Template:
+    """Return a template with this version's shipped files in place of its own copies. Raises `Unreadable`."""
+    own = [part for part in template.parts if not part.is_shipped]
+    sources = (template.source, *(part.source for part in own))
+    names = [name for source in sources for name in _included_names(source, template.label)]
+    shipped = shipped_parts(name for name in names if name.startswith(SHIPPED_PREFIX))
+    return replace(template, parts=tuple(sorted((*own, *shipped), key=lambda part: part.name)))
+
+
+@cache
+def _shipped() -> Mapping[str, Part]:
+    """Read all files at once, and only once: an upgrade replaces them while the old daemon still runs."""
+    paths = sorted(Path(__file__).with_name("shipped").resolve().glob("*.cfg.j2"))
+    named = {SHIPPED_PREFIX + path.name.removesuffix(".cfg.j2"): path for path in paths}
+    return {name: Part(name, read_or_reason(path), str(path)) for name, path in named.items()}
 
 
 def _included_names(source: str, label: str) -> tuple[str, ...]:
-    """Return the names of the files that a text includes; most templates include none, and need no parser for that."""
-    if not may_include(source):
-        return ()
+    """Return the names of the files that a text includes; most templates need no parser for that."""
+    if (names := plain_includes(source)) is not None:
+        return names
     from rosterd.config.template_engine import included_names  # noqa: PLC0415  see above
 
     return included_names(source, label)

@@ -9,17 +9,16 @@ import asyncio
 import contextlib
 import json
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import structlog
 
 from rosterd import compat
-from rosterd.config.files import TemplateFiles, Unreadable, shipped_template
+from rosterd.config.files import TemplateFiles, Unreadable, with_current_shipped
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
-from rosterd.config.template import SHIPPED, Part, Template
+from rosterd.config.template import Part, Template
 from rosterd.errors import StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file
@@ -54,8 +53,7 @@ def check_state_dir(state_dir: Path) -> None:
 class GoodTemplate:
     """The last template that HAProxy was proven to run, for a start while the template file is broken.
 
-    The copy has the included files and the shipped template as well: a later mistake, or an upgrade that
-    conflicts
+    The copy has the included files and the shipped template as well: a later mistake, or an upgrade that conflicts
     with the user's lines, may be in one of them.
     """
 
@@ -152,7 +150,6 @@ async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> 
         return await renderer.revision(settings, kept)
     # After a rollback, the copy has the shipped template of a later version, whose variables may not exist here.
     with contextlib.suppress(TemplateError, Unreadable):
-        parts = tuple(shipped_template() if part.name == SHIPPED else part for part in kept.parts)
-        if parts != kept.parts:
-            return await renderer.revision(settings, replace(kept, parts=parts))
+        if (current := with_current_shipped(kept)) != kept:
+            return await renderer.revision(settings, current)
     return None

@@ -5,7 +5,10 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
-SHIPPED = "rosterd:shipped"
+SHIPPED_PREFIX = "rosterd:"
+"""Begins the name of each file that came with this version: the shipped template and its fragments."""
+
+SHIPPED = f"{SHIPPED_PREFIX}shipped"
 """The name under which a template extends the one that came with this version. Public interface."""
 
 MAX_TEXT = 4 * 1024 * 1024
@@ -24,6 +27,8 @@ _COMMENT = re.compile(r"\{#.*?#\}|^ *#[^{\n]*$", re.DOTALL | re.MULTILINE)
 """A comment of Jinja, or one of HAProxy without a tag."""
 _BALANCERS = re.compile(r"\bbalancers?\b")
 _INCLUDES = re.compile(r"\{%[-+]?\s*(?:include|import|from|extends)\b")
+_INCLUDES_SHIPPED = re.compile(rf'(?m)^\{{% (?:include|from|extends) "({SHIPPED_PREFIX}[a-z]+)" (?:%\}}|import )')
+_JINJA_COMMENT = re.compile(r"(?ms)^\{#.*?#\}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +38,10 @@ class Part:
     name: str
     source: str
     label: str = field(compare=False)
+
+    @property
+    def is_shipped(self) -> bool:
+        return self.name.startswith(SHIPPED_PREFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +68,11 @@ class Template:
         return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources)
 
 
-def may_include(source: str) -> bool:
-    """Return False if the source has no tag that names another file; a comment may look like one."""
-    return _INCLUDES.search(source) is not None
+def plain_includes(source: str) -> tuple[str, ...] | None:
+    """Return the names that a source includes, if there are only shipped ones; None if it takes a parser to tell."""
+    if not _INCLUDES.search(source):
+        return ()
+    code = _JINJA_COMMENT.sub("", source)
+    names = _INCLUDES_SHIPPED.findall(code)
+    is_plain = len(names) == len(_INCLUDES.findall(code)) and "{#" not in code and "endraw" not in code
+    return tuple(names) if is_plain else None

@@ -4,7 +4,7 @@
 - The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
   Python itself. It cannot bound time and memory; the limits of the rendering process do.
 - The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
-  watched, compared and kept together with it. It is a path below the template's folder, or `SHIPPED`.
+  watched, compared and kept together with it. It is a path below the template's folder, or a shipped file.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
-from rosterd.config.template import MAX_TEXT, SHIPPED, Part, Template
+from rosterd.config.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
@@ -96,7 +96,7 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
 
 def place_of(template: Template, traceback: TracebackType | None) -> str:
     """Return file and line of the innermost frame in the template, preferably in a file that the user wrote."""
-    labels, shipped = template.labels, [part.label for part in template.parts if part.name == SHIPPED]
+    labels, shipped = template.labels, [part.label for part in template.parts if part.is_shipped]
     places = []
     while traceback is not None:
         if (label := traceback.tb_frame.f_code.co_filename) in labels:
@@ -219,9 +219,9 @@ def _check_references(file: _File, files: Mapping[str, _File], absent: Mapping[s
             raise TemplateError(f"{each.place}: {each.name} is this file itself; {_EXTEND_SHIPPED}")
         if each.name not in files and not each.is_optional:
             why, hint = absent.get(each.name, "is not there"), f"; {_EXTEND_SHIPPED}" if each.is_base else ""
-            raise TemplateError(
-                f"{each.place}: {each.name} {why}; it has to be in the folder of proxy.template_file{hint}"
-            )
+            if not each.name.startswith(SHIPPED_PREFIX):
+                why += "; it has to be in the folder of proxy.template_file"
+            raise TemplateError(f"{each.place}: {each.name} {why}{hint}")
 
 
 def _bases(name: str, files: Mapping[str, _File]) -> list[str]:

@@ -133,7 +133,10 @@ class Rosterd(Contender):
     @override
     def edit(self, number: int) -> None:
         text = TEMPLATE.read_text(encoding="utf-8")
-        replace(self._daemon.template, text.replace("\nglobal\n", f"\nglobal\n    # edit {number}\n"))
+        replace(
+            self._daemon.template,
+            text.replace("{% block frontend %}\n", f"{{% block frontend %}}\n    # edit {number}\n"),
+        )
 
     @override
     def proxy_pid(self) -> int:

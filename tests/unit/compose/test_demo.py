@@ -260,7 +260,7 @@ def test_edit_of_the_demo_matches_the_template() -> None:
     template = (HOME / "haproxy" / "haproxy.cfg.j2").read_text()
     edited = with_header(template)
 
-    assert f"frontend traffic\n    http-response set-header x-demo {MARK}\n" in edited
+    assert f"{{% block frontend %}}\n    http-response set-header x-demo {MARK}\n" in edited
     assert len(edited.splitlines()) == len(template.splitlines()) + 1
     with pytest.raises(StepFailedError):
         with_header("global\n")

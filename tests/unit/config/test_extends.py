@@ -5,17 +5,19 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.config.files import Sources
+from rosterd.config.files import Sources, shipped_parts
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
 from rosterd.config.server_loops import separated
-from rosterd.config.template import MAX_TEXT
-from rosterd.config.template_engine import ignored_lines, rendered
+from rosterd.config.template import MAX_TEXT, plain_includes
+from rosterd.config.template_engine import ignored_lines, included_names, rendered
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service, variables
 from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, Settings
-from tests.support.rendering import EXTENDS, SHIPPED_SOURCE, block, compile_template, extending
+from tests.support.balancer import TEMPLATE
+from tests.support.rendering import EXTENDS, block, compile_template, extending
+from tests.support.shipped import SHIPPED_SOURCE
 
 SETTINGS = Settings()
 VARIABLES = variables("s", SETTINGS.proxy, SETTINGS.services, in_each_service(SETTINGS.services, SAMPLES))
@@ -83,10 +85,11 @@ def test_reason_for_rendering_whole_names_the_line_of_the_users_file(tmp_path, u
     )
 
 
-async def started(directory, source, shipped_then):
+async def started(directory, source, line_then):
     """Start with `source` on disk, after a version with another shipped template has kept the last good one."""
     good = written(directory, extending(frontend="# mine")).template()
-    kept = replace(good, parts=(replace(good.parts[0], source=shipped_then),))
+    then = [replace(part, source=part.source + line_then * (part.name == "rosterd:global")) for part in good.parts]
+    kept = replace(good, parts=tuple(then))
     await GoodTemplate(directory).keep(kept)
     with closing(Renderer()) as renderer:
         settings = Settings(proxy=ProxySettings(state_dir=directory))
@@ -94,10 +97,40 @@ async def started(directory, source, shipped_then):
 
 
 async def test_upgrade_makes_the_new_shipped_template_a_candidate_beside_the_old_one(tmp_path):
-    good, kept, rollout = await started(tmp_path, extending(frontend="# mine"), SHIPPED_SOURCE + "# earlier\n")
+    good, kept, rollout = await started(tmp_path, extending(frontend="# mine"), "# earlier\n")
     assert (rollout.candidate.template, rollout.last_good.template) == (good, kept)
 
 
 async def test_last_good_template_survives_a_rollback_that_lacks_a_variable_of_the_shipped_one(tmp_path):
-    good, _, rollout = await started(tmp_path, "{% if", SHIPPED_SOURCE + "{{ proxy.of_a_later_version }}\n")
+    good, _, rollout = await started(tmp_path, "{% if", "{{ proxy.of_a_later_version }}\n")
     assert rollout.newest.template == good
+
+
+def test_copy_of_the_outline_works_with_a_fragment_of_its_own(tmp_path):
+    shipped = {part.name: part.source for part in written(tmp_path, EXTENDS).parts}
+    outline = shipped["rosterd:shipped"].replace('"rosterd:stats"', '"stats"')
+    found = written(tmp_path, outline, stats=shipped["rosterd:stats"].replace("refresh 5s", "refresh 9s"))
+    expected = rendered(compile_template(EXTENDS, "shipped"), VARIABLES).replace("refresh 5s", "refresh 9s")
+    assert rendered(found.template(), VARIABLES) == expected
+    assert found.files == (tmp_path / "haproxy.cfg.j2", tmp_path / "stats")
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        EXTENDS,
+        SHIPPED_SOURCE,
+        '{#\n{% include "rosterd:stats" %}\n#}',
+        'a {#\n{% include "rosterd:stats" %}\n#}',
+        '{% raw %}\n{% include "rosterd:stats" %}\n{% endraw %}',
+        '{% include "rosterd:stats" %}{% include "mine" %}',
+    ],
+    ids=range(6),
+)
+def test_names_found_without_the_parser_are_those_of_the_parser(source):
+    assert plain_includes(source) in (None, included_names(source, "t"))
+
+
+def test_installed_template_is_read_without_the_parser():
+    sources = (TEMPLATE.read_text(encoding="utf-8"), *(part.source for part in shipped_parts(["rosterd:shipped"])))
+    assert None not in map(plain_includes, sources)

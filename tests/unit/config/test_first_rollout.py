@@ -14,6 +14,7 @@ from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.settings import ProxySettings, Settings
+from tests.support.shipped import SHIPPED_SOURCE
 
 GOOD = "description rosterd:{{ structure }}\n"
 
@@ -64,7 +65,7 @@ async def test_broken_template_is_replaced_by_the_last_good_one_at_a_start(
 async def test_edited_template_is_a_candidate_beside_the_last_good_one(
     tmp_path: Path, renderer: RecordingRenderer
 ) -> None:
-    edited = (Path(__file__).parents[3] / "haproxy" / "haproxy.cfg.j2").read_text(encoding="utf-8")
+    edited = SHIPPED_SOURCE
     rollout = await start(tmp_path, edited, renderer)
     assert rollout.newest.template == Template("any", edited)
     assert rollout.last_good is not None

@@ -11,8 +11,8 @@ from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
-from tests.support.balancer import TEMPLATE
 from tests.support.rendering import blueprint_of, compile_template
+from tests.support.shipped import SHIPPED_SOURCE
 
 
 def template(source: str) -> Template:
@@ -120,7 +120,7 @@ class TestBlueprint:
 @pytest.mark.parametrize(
     ("source", "expected"),
     [
-        (TEMPLATE.read_text(encoding="utf-8"), False),
+        (SHIPPED_SOURCE, False),
         ("    # the same on every balancer\n", False),
         ("    # written on {{ balancer.name }}\n", True),
         ("# peers\n{% for each in balancers %}{% endfor %}", True),

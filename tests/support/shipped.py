@@ -1,0 +1,15 @@
+"""The shipped template as one file, for tests that edit any of its lines. It renders the same text."""
+
+import re
+
+from rosterd.config.files import shipped_parts
+from rosterd.config.template import SHIPPED
+
+_SOURCES = {part.name: part.source for part in shipped_parts([SHIPPED])}
+
+
+def _inlined(name):
+    return re.sub(r'(?m)^\{% (?:include|from) "(rosterd:\w+)".*\n', lambda tag: _inlined(tag[1]), _SOURCES[name])
+
+
+SHIPPED_SOURCE = _inlined(SHIPPED)
