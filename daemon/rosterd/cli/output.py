@@ -17,6 +17,7 @@ from rich.cells import cell_len, set_cell_size
 from rosterd.api import problems, wording
 from rosterd.api.changes import mood_of, sentence
 from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
+from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
 
 Part: TypeAlias = tuple[str, str]
@@ -155,22 +156,32 @@ def server_table(
         (header, "dim", "dim", [*extra[0], ("ROUTE", "dim")]),
         (windows, "dim", "dim", [*extra[1], ("ADDRESS" if not extra[1] else "", "dim")]),
     ]
+    names = shortened((escaped(each.name) for each in services), max_name)
+    servers = shortened((escaped(one.name) for each in services for one in each.servers), max_name - 2)
     for each in services:
-        cells = each.name, f"{each.state} {each.up}", "", "", each.errors, each.active, each.rate
+        cells = names[escaped(each.name)], f"{each.state} {each.up}", "", "", each.errors, each.active, each.rate
         rest = [*extra[2].get(each.name, ()), (escaped(", ".join((each.route, *each.notes))), "")]
         rows.append((cells, "bold", STYLES[each.mood], rest))
         for one in each.servers:
-            cells = f"  {one.name}", one.state, one.since, one.weight, one.errors, one.active, one.rate
+            cells = (
+                f"  {servers[escaped(one.name)]}",
+                one.state,
+                one.since,
+                one.weight,
+                one.errors,
+                one.active,
+                one.rate,
+            )
             rows.append((cells, "", STYLES[one.mood], one))
     shown = [[escaped(cell) for cell in (cells if is_wide else (*cells[:2], *cells[5:]))] for cells, *_ in rows]
     widths = [max(map(width_of, column)) for column in zip(*shown, strict=True)]
-    used = min(widths[0], max_name) + sum(widths[1:]) + len(widths) + 2
+    used = sum(widths) + len(widths) + 2
     longest = max((len(one.address) for each in services for one in each.servers), default=0)
     indent = max(0, min(width_of(plain(extra[0])), max_width - used - longest))
     for (name, state, *figures), (_, name_style, style, rest_of_line) in zip(shown, rows, strict=True):
         numbers = "".join(f" {text:>{width}}" for text, width in zip(figures, widths[2:], strict=True))
         yield (
-            (f"{fitted(name, min(widths[0], max_name))}  ", name_style),
+            (f"{fitted(name, widths[0])}  ", name_style),
             (fitted(state, widths[1]), style),
             (f"{numbers}  ", "dim" if style == "dim" else ""),
             *(_about(rest_of_line, indent, is_wide=is_wide) if isinstance(rest_of_line, ServerLine) else rest_of_line),

@@ -49,7 +49,8 @@ from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.errors import DaemonUnreachable
 from rosterd.escaping import escaped
 
-READ_EVENTS = 100
+READ_EVENTS = 500
+"""A deploy has about eight for each server."""
 
 MAX_ROWS = 300
 """Servers fetched of each kind: more than a terminal has lines."""
@@ -181,8 +182,11 @@ def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Li
     titles = [(f"{'5XX':>5} {'LATENCY':>8}  {'REQUESTS':<{bars}} ", "dim")]
     windows = [(f"{'1 min':>5} {'1024 req':>8}  5 min", "dim")]
     extra = titles, windows, cells
-    max_name = max(8, width // 4)
-    lines = list(server_table(status, services, is_wide=width >= WIDE, max_name=max_name, max_width=width, extra=extra))
+    lines = list(
+        server_table(
+            status, services, is_wide=width >= WIDE, max_name=max(10, width // 4), max_width=width, extra=extra
+        )
+    )
     return [*lines, [(f"not shown: {left_out}", "dim")]] if left_out else lines
 
 

@@ -153,3 +153,10 @@ def test_two_combined_pages_have_each_server_once() -> None:
 def test_address_is_whole_and_not_below_a_figure(width):
     _, header, _, _, row = text(answer(quiet(service("nodes", server("shop-app-1"))), ()), width, 24).splitlines()
     assert header.index("REQUESTS") <= row.index("10.0.0.1:3000") <= header.index("ROU")
+
+
+def test_long_names_can_be_told_apart_at_80_columns():
+    servers = [server(f"a-long-project-name-app-{number}-8e603f") for number in (10, 11)]
+    status = quiet(service("a-long-project-name-blue", *servers), service("a-long-project-name-green"))
+    names = [line.split()[0] for line in text(answer(status, ()), 80, 24).splitlines()[-4:]]
+    assert names == ["…g-project-name-blue", "…ject-name-app-10…", "…ject-name-app-11…", "…-project-name-green"]
