@@ -14,6 +14,7 @@ from rosterd.admin.page import MAX_SERVERS
 from rosterd.api.wording import BALANCER_TITLES
 from tests.page.axe import violations
 from tests.page.browser import Browser, Look
+from tests.page.deploys import Log
 from tests.page.scenes import HOSTILE, Json, changed, event, joined, quiet, server, service, troubled
 from tests.page.stage import Stage, staged
 from tests.support.balancer import throughout
@@ -107,6 +108,30 @@ class TestContent:
         assert older.endswith("16:00:01 web-1 joined")
         chromium.element("#changes li + li summary").click()
         assert "add server nodes/web-1 10.0.0.1:3000 id 17" in chromium.text("#changes")
+
+    def test_deploy_is_one_line_that_stays_open_while_it_goes_on(self, chromium: Browser, stage: Stage) -> None:
+        stage.history = log = Log().join(["app-4", "app-5", "app-6"])
+        chromium.look(stage.url)
+        assert [text.partition(" ")[2] for text in chromium.texts("#changes > ol > li")] == [
+            "16:00:04 app: 3 servers joined 3 steps"
+        ]
+        chromium.element("#changes summary").click()
+        chromium.element("#changes li li summary").click()
+        stage.add_event(log.leave(["app-1", "app-2", "app-3"]).pop())
+        chromium.until(lambda page: "app: 3 servers replaced" in page.text("#changes"), "the end of the deploy")
+        assert "app-3 is leaving" in chromium.text("#changes")
+        assert "add server app/app-4" in chromium.text("#changes")
+        assert violations(chromium) == []
+
+    @pytest.mark.parametrize("width", [1280, PHONE])
+    def test_names_are_never_cut(self, chromium: Browser, stage: Stage, width: int) -> None:
+        names = [f"a-rather-long-name-of-a-project-app-{number}-8e603f" for number in (10, 11)]
+        stage.status = quiet(service(names[0], *map(server, names)))
+        chromium.look(stage.url, Look(width=width))
+        hidden = (
+            "return [...document.querySelectorAll(arguments[0])].map((each) => each.scrollWidth > each.clientWidth)"
+        )
+        assert chromium.evaluate(hidden, ".chip, .name, .servers tbody th, html") == [False] * 6
 
     def test_details_can_be_opened_without_javascript(self, chromium: Browser, stage: Stage) -> None:
         """The page explains how to load it again."""

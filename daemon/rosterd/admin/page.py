@@ -35,7 +35,7 @@ HEADERS = {
 PAGE_HEADERS = HEADERS | {"Content-Type": "text/html; charset=utf-8", "Cache-Control": "no-store"}
 
 MAX_CHANGES = 15
-READ_EVENTS = 200
+READ_EVENTS = 500
 MAX_SEARCH = 200
 """Characters of a search; the rest is ignored."""
 

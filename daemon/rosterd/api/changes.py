@@ -5,9 +5,10 @@ The input is the JSON of `/v1/events`. The results are plain text; the caller es
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from rosterd.api.deploys import deploys_in
 from rosterd.api.wording import Json, Mood, duration
 
 _SENTENCES = {
@@ -93,13 +94,17 @@ _DETAILS = {"commands": "", "reasons": "", "lines_removed": "- ", "lines_added":
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An entry of the recent changes. `mood` is GOOD unless it reports a problem that has not been resolved since."""
+    """An entry of the recent changes. `mood` is GOOD unless it reports a problem that has not been resolved since.
+
+    A deploy has the changes that it consists of as `steps`, oldest first.
+    """
 
     key: str
     time: str
     text: str
     mood: Mood
-    details: tuple[str, ...]
+    details: tuple[str, ...] = ()
+    steps: tuple[Change, ...] = ()
 
 
 def sentence(event: Json) -> str:
@@ -120,11 +125,35 @@ def sentence(event: Json) -> str:
 
 
 def changes(events: Iterable[Json], limit: int) -> Sequence[Change]:
-    """Return what an operator would call a change, newest first.
+    """Return what an operator would call a change, newest first. A problem that lasts is never folded into a deploy."""
+    ordered = sorted(events, key=lambda event: str(event.get("time", "")))
+    entries, moods = _entries(ordered), _moods(ordered)
+
+    def change(event: Json) -> Change:
+        details = tuple(line for each in entries[id(event)] for line in _details(each))
+        return Change(str(event.get("id")), str(event.get("time", "")), sentence(event), moods[id(event)], details)
+
+    listed = [event for event in ordered if id(event) in entries]
+    routine = (event for event in listed if moods[id(event)] is Mood.GOOD)
+    deploys = {id(step): each for each in deploys_in(routine, ordered) for step in each.steps}
+    found: list[Change] = []
+    for event in reversed(listed):
+        if len(found) >= limit:
+            break
+        if (deploy := deploys.get(id(event))) is None:
+            found.append(change(event))
+        elif event is deploy.steps[-1]:
+            steps = tuple(map(change, deploy.steps))
+            # The key of the first step stays while the deploy goes on, so the page keeps it open.
+            found.append(Change(steps[0].key, steps[-1].time, deploy.text, Mood.GOOD, steps=steps))
+    return found
+
+
+def _entries(ordered: Sequence[Json]) -> Mapping[int, Sequence[Json]]:
+    """Return the events of each entry, by the `id` of the one that names it.
 
     The runtime commands of a trace are details of the event that caused them.
     """
-    ordered = sorted(events, key=lambda event: str(event.get("time", "")))
     causes: dict[object, Json] = {}
     entries: dict[int, list[Json]] = {}
     leaving: dict[object, int] = {}
@@ -140,15 +169,17 @@ def changes(events: Iterable[Json], limit: int) -> Sequence[Change]:
                 entries[id(event)][:0] = entries.pop(leaving.pop(event.get("member"), 0), ())
             if trace and (name.startswith("member") or trace not in causes):
                 causes[trace] = event
-    found: list[Change] = []
+    return entries
+
+
+def _moods(ordered: Sequence[Json]) -> Mapping[int, Mood]:
+    """Return the mood of each event by its `id`: GOOD if a later one has resolved it."""
+    found: dict[int, Mood] = {}
     resolved: set[tuple[str, object]] = set()
     for event in reversed(ordered):
         name, subjects = _singular(str(event.get("event"))), _subjects(event)
         is_resolved = all((name, subject) in resolved for subject in subjects)
-        if id(event) in entries and len(found) < limit:
-            details = tuple(line for each in entries[id(event)] for line in _details(each))
-            mood = Mood.GOOD if is_resolved else mood_of(event)
-            found.append(Change(str(event.get("id")), str(event.get("time", "")), sentence(event), mood, details))
+        found[id(event)] = Mood.GOOD if is_resolved else mood_of(event)
         ended = _RESOLVES.get(f"member.{event.get('change')}" if name == "members.changed" else name, ())
         resolved.update((each, subject) for each in ended for subject in subjects)
     return found
