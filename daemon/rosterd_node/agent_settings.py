@@ -7,7 +7,7 @@
 | `NODE_ADDRESS` | address to bind | every address; Serf advertises the first private one |
 | `SERF_ROLE` | tag `role`: which service the node serves | required |
 | `SERVICE_PORT` | tag `port`; the agent starts when it is listened on, or after 10 s; makes it drainable | no tag |
-| `SERF_TAGS` | further tags, `key=value,key=value` | none |
+| `SERF_TAGS` | further tags, `key=value,key=value`, as in `zone=a,hosts=a.example.org,b.example.org` | none |
 | `SERF_JOIN` | nodes to join, `host` or `host:port`, with commas | none |
 | `SERF_JOIN_FILE` | a file with the same, one a line, and `#` comments; may be absent; read at every start | none |
 | `SERF_SNAPSHOT_FILE` | where Serf keeps the members that it knows; the next start joins these too | no file |
@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rosterd_node.endpoints import HIGHEST_PORT, is_address, port_of
-from rosterd_node.tags import misread
+from rosterd_node.tags import KEY, KEY_RULE, LISTS, TagError, misread, plain_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -38,10 +38,6 @@ if TYPE_CHECKING:
 GOSSIP_PORT = 7946
 ENCRYPT_KEY_SIZES = (16, 24, 32)
 MAX_FILE_BYTES = 1024 * 1024
-
-# Serf reports a name conflict by these; anything else could not be typed into its command line either.
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-_TAG_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
 
 
 class AgentSettingsError(Exception):
@@ -156,9 +152,10 @@ class _Reader:
 
     def name(self, key: str) -> str:
         text = self._environ.get(key, "")
-        if not _NAME.fullmatch(text):
-            remedy = "write 1 to 64 letters, digits, '.', '_' and '-', a letter or digit first"
-            self._note(key, f"{text!r} is not a name: {remedy}" if text else "missing")
+        try:
+            plain_name(text)
+        except TagError as error:
+            self._note(key, str(error) if text else "missing")
         return text
 
     def directory(self, key: str) -> Path:
@@ -210,10 +207,11 @@ class _Reader:
         tags: list[tuple[str, str]] = []
         for word in self.words(key):
             name, equals, value = (part.strip() for part in word.partition("="))
-            if not equals or not _TAG_KEY.fullmatch(name):
-                self._note(
-                    key, f"{word!r} is not key=value, with up to 64 letters, digits, '.', '_' and '-' as the key"
-                )
+            if tags and tags[-1][0] in LISTS and (not equals or word.startswith("/")):
+                tags[-1] = tags[-1][0], f"{tags[-1][1]},{word}"
+                continue
+            if not equals or not KEY.fullmatch(name):
+                self._note(key, f"{word!r} is not key=value, with a key of {KEY_RULE}")
                 continue
             if remedy := misread(word):
                 self.doubts.append(f"{key}: {remedy}")

@@ -22,13 +22,12 @@ from rosterd_node.endpoints import port_of, split_endpoint
 from rosterd_node.join_token import Token, TokenError, encode
 from rosterd_node.local_agent import AgentError
 from rosterd_node.membership import (
-    BALANCER,
     SETTINGS,
     SettingsFileError,
     seeds_of,
 )
 from rosterd_node.state_handler import SERVICE
-from rosterd_node.tags import TagError, parse_key, parse_tags
+from rosterd_node.tags import BALANCER, TagError, parse_key, parse_tags
 from rosterd_node.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
 
 if TYPE_CHECKING:
@@ -87,15 +86,15 @@ def status(options: argparse.Namespace) -> int:
 
 def tag(options: argparse.Namespace) -> None:
     """Set and delete tags, and print all of them."""
-    agent, deleted = (
-        machine.local_agent(),
-        [parse_key(key.strip()) for word in options.delete for key in word.split(",")],
-    )
+    agent = machine.local_agent()
+    deleted = [parse_key(key.strip()) for word in options.delete for key in word.split(",")]
     for key in deleted:
         if re.search(rf"(^|,)\s*{re.escape(key)}=", agent.settings.get("SERF_TAGS", "")):
             raise NotDoneError(f"the next start would set {key} again: remove it from SERF_TAGS in {SETTINGS} first")
     agent.change_tags({**dict.fromkeys(deleted), **parse_tags(options.tags)})
-    say("\n".join(_pairs(agent.own().tags)))
+    tags = agent.own().tags
+    joining.warn_of_declaration(tags)
+    say("\n".join(_pairs(tags)))
 
 
 def add_service(options: argparse.Namespace) -> None:
@@ -162,8 +161,11 @@ def _parser() -> argparse.ArgumentParser:
         "--role", required=True, type=str.strip, help="the tag that a service of the balancer matches"
     )
     entering.add_argument("--port", type=_port, help="the port of the web server")
+    for key, what in (("hosts", "host names"), ("paths", "path prefixes")):
+        declares = f"declare the service ROLE with these {what}, separated by commas; repeatable"
+        entering.add_argument(f"--{key}", action="append", metavar="LIST", help=declares)
     creating = command("create", joining.create, "begin a cluster; `rosterd init` does it on the first balancer")
-    creating.set_defaults(role=BALANCER, port=None)
+    creating.set_defaults(role=BALANCER, port=None, hosts=None, paths=None)
     for one in (entering, creating):
         one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
         one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")

@@ -16,6 +16,10 @@ class NotDoneError(Exception):
     """The command has failed. The text has the reason and the remedy."""
 
 
+def warn(text: str) -> None:
+    sys.stderr.write(f"warning: {text}\n")
+
+
 def say(text: str) -> None:
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()

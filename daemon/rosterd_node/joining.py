@@ -15,12 +15,13 @@ import secrets
 import socket
 import sys
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from rosterd_node import deploy, machine
+from rosterd_node import declaration, deploy, machine
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
-from rosterd_node.console import NotDoneError, say, wait
+from rosterd_node.console import NotDoneError, say, wait, warn
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.join_token import Token, read
 from rosterd_node.local_agent import AgentError
@@ -35,7 +36,7 @@ from rosterd_node.membership import (
     variables_of,
 )
 from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
-from rosterd_node.tags import parse_tags, require_room
+from rosterd_node.tags import LISTS, parse_tags, require_room
 from rosterd_node.verdicts import NO_SERVICE, Verdict, not_back
 
 STATS_PORT = 1936
@@ -86,7 +87,26 @@ def _node(options: argparse.Namespace, seeds: tuple[str, ...], key: str) -> Node
     if options.address is None and address and is_found_by_serf(address):
         address = None
     name = options.name or socket.gethostname()
-    return Node(name, options.role, options.port, address, seeds, key, parse_tags(options.tag))
+    return Node(name, options.role, options.port, address, seeds, key, _tags(options))
+
+
+def _tags(options: argparse.Namespace) -> dict[str, str]:
+    """Return the tags of `--tag`, `--hosts` and `--paths`."""
+    routes = [f"{key}={','.join(values)}" for key in LISTS if (values := getattr(options, key))]
+    tags = parse_tags([*options.tag, *routes])
+    if routes:
+        declaration.parse({**tags, "role": options.role})
+    else:
+        warn_of_declaration({**tags, "role": options.role})
+    return tags
+
+
+def warn_of_declaration(tags: Mapping[str, str]) -> None:
+    """Warn of a declaration that is not valid. It is no error, since tags of these names may be another program's."""
+    try:
+        declaration.parse(tags)
+    except declaration.DeclarationError as error:
+        warn(f"these tags declare no service: {error}")
 
 
 def _address(options: argparse.Namespace, seeds: tuple[str, ...]) -> str | None:
@@ -215,6 +235,8 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
         say("\n".join([f"whether {node.name} is served is not known", *not_back(last, (), math.inf)]))
         return False
     problems = not_back(known, (), math.inf, drained=True)
+    if problems == [NO_SERVICE] and declaration.declares(node.tags):
+        raise NotDoneError(f"no balancer has made a service {node.role}: {declaration.NOT_ALLOWED}")
     if problems == [NO_SERVICE]:
         raise NotDoneError(f"no service of the balancer takes the role {node.role}: see `match` in its settings")
     raise NotDoneError(f"{node.name} is not served, and has left again: {'; '.join(problems)}")

@@ -8,8 +8,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rosterd_node.membership import BALANCER, RPC_KEY, STATE, Member, balancers_of, parse_members
-from rosterd_node.tags import require_room
+from rosterd_node.membership import RPC_KEY, STATE, Member, balancers_of, parse_members
+from rosterd_node.tags import BALANCER, require_room
 from rosterd_node.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in
 
 if TYPE_CHECKING:

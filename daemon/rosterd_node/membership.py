@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rosterd_node.tags import BALANCER
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -26,9 +28,6 @@ ORDER = Path("/etc/systemd/system/rosterd-agent.service.d/stops-first.conf")
 VERSION_VARIABLE = "NODE_FILES_VERSION"
 VERSION = 1
 """The version of all these files. Serf writes two of them, so only SETTINGS states it; without the line it is 1."""
-
-BALANCER = "balancer"
-"""The role of the nodes whose HAProxy serves the others."""
 
 MAX_SEEDS = 3
 

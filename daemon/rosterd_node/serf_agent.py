@@ -33,8 +33,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from rosterd_node import log_relay, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.membership import BALANCER
-from rosterd_node.tags import MAX_BYTES, TagError, encoded_size, fitting, require_room
+from rosterd_node.tags import BALANCER, MAX_BYTES, TagError, encoded_size, fitting, require_room
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""A node's tags: as people type them, and their size as Serf counts it. No I/O."""
+"""The grammar of tags, for the daemon, `rosterd-node` and the registrar; and their size as Serf counts it. No I/O."""
 
 from __future__ import annotations
 
@@ -16,13 +16,78 @@ FIXED = {"node": "--name", "role": "--role", "port": "--port"}
 
 STATES = ("ready", "drain", "maint")
 
-_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,69}")
+LISTS = ("hosts", "paths")
+"""Tags whose values are lists with commas."""
+
+BALANCER = "balancer"
+"""The role of the nodes whose HAProxy serves the others."""
+
+KEY = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,69}")
+KEY_RULE = "up to 70 letters, digits, '.', '_' and '-', a letter first"
+
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+"""The name of a service or a role."""
+
+VALUE = re.compile(r"[A-Za-z0-9._:/-]{1,64}")
+"""A value without a special meaning to HAProxy, a shell or a terminal."""
+VALUE_RULE = "1 to 64 letters, digits, '.', '_', ':', '/' or '-'"
+
+NUMBER = re.compile(r"[0-9]{1,5}")
+
 _NUMBERS = {"port": range(1, 65536), "weight": range(257)}
+_SWITCH = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
+_QUOTED_LENGTH = 80
 _SHORT_MAP, _SHORT_TEXT = 16, 32
 
 
 class TagError(ValueError):
     """A tag that Serf or the balancers would refuse."""
+
+
+# --- values -----------------------------------------------------------------------------------------------------
+
+
+def canonical(key: str, value: str) -> str | None:
+    """Return a port, weight or state in its usual form, or None if it is not valid. Other tags are as they are.
+
+    `port.SERVICE` is a port too, and so on.
+    """
+    kind = key.partition(".")[0]
+    if kind == "state":
+        return value.lower() if value.lower() in STATES else None
+    if (allowed := _NUMBERS.get(kind)) is None:
+        return value
+    return str(int(value)) if NUMBER.fullmatch(value) and int(value) in allowed else None
+
+
+def expected(key: str) -> str:
+    """Return what `canonical` accepts for a port, weight or state."""
+    allowed = _NUMBERS.get(key.partition(".")[0])
+    return f"a number from {allowed[0]} to {allowed[-1]}" if allowed else f"one of {', '.join(STATES)}"
+
+
+def plain_name(value: str) -> str:
+    """Accept the name of a service, a role or a tag in a template."""
+    if not NAME.fullmatch(value):
+        raise TagError(
+            f"{quoted(value)} is not a name: write 1 to 64 letters, digits, '.', '_' and '-', a letter or digit first"
+        )
+    return value
+
+
+def switch(value: str) -> bool:
+    """Return the meaning of `true` or `false`, in their usual spellings."""
+    if value.lower() not in _SWITCH:
+        raise TagError(f"{quoted(value)} is not a switch: write true or false")
+    return _SWITCH[value.lower()]
+
+
+def quoted(text: str) -> str:
+    """Return a text of any origin for a message: short, in quotes, and without control characters."""
+    return repr(text[:_QUOTED_LENGTH]) + ("…" if len(text) > _QUOTED_LENGTH else "")
+
+
+# --- size -------------------------------------------------------------------------------------------------------
 
 
 def encoded_size(tags: Mapping[str, str]) -> int:
@@ -57,6 +122,9 @@ def fitting(tags: Mapping[str, str], required: Mapping[str, str]) -> dict[str, s
     return kept
 
 
+# --- as people type them ----------------------------------------------------------------------------------------
+
+
 def misread(pair: str) -> str:
     """Return the remedy if `key=value` would not give the tag that was meant; else an empty text."""
     if re.match(r"[^=]*=[^=]*[\s;][A-Za-z][\w.-]*=", pair):
@@ -80,32 +148,18 @@ def parse_tags(words: Iterable[str]) -> dict[str, str]:
                 raise TagError(f"{pair!r} is not a tag: write KEY=VALUE in printable text, such as weight=10")
             if remedy := misread(pair):
                 raise TagError(remedy)
-            value = _value(parse_key(key), value)
-            if tags.setdefault(key, value) != value:
+            if (valid := canonical(parse_key(key), value)) is None:
+                raise TagError(f"{key}={value}: write {expected(key)}")
+            if tags.setdefault(key, valid) != valid:
                 raise TagError(f"the tag {key} is given twice: keep one value")
     return tags
 
 
 def parse_key(key: str) -> str:
     """Return the name of a tag that may be changed; TagError for any other."""
-    if not _KEY.fullmatch(key):
-        raise TagError(
-            f"{key!r} is not the name of a tag: use up to 70 letters, digits, '.', '_' and '-', a letter first"
-        )
+    if not KEY.fullmatch(key):
+        raise TagError(f"{key!r} is not the name of a tag: use {KEY_RULE}")
     if key in FIXED:
         other = "; `rosterd-node service NAME --port PORT` sets the port in one service" if key == "port" else ""
         raise TagError(f"the tag {key} is set by `rosterd-node join {FIXED[key]}`{other}")
     return key
-
-
-def _value(key: str, value: str) -> str:
-    kind = key.partition(".")[0]
-    if kind == "state":
-        if value.lower() not in STATES:
-            raise TagError(f"{key}={value}: the state is one of {', '.join(STATES)}")
-        return value.lower()
-    if (allowed := _NUMBERS.get(kind)) is None:
-        return value
-    if not re.fullmatch(r"[0-9]{1,9}", value) or int(value) not in allowed:
-        raise TagError(f"{key}={value}: the {kind} is a whole number from {allowed[0]} to {allowed[-1]}")
-    return str(int(value))

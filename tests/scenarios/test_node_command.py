@@ -67,6 +67,15 @@ def test_update_needs_no_token_loses_no_tag_and_fails_no_request(balancer: Balan
     assert not list(machine.path(KEYRING.parent).iterdir())
 
 
+def test_join_stores_a_valid_declaration_and_refuses_another(balancer: Balancer, machine: NodeMachine) -> None:
+    assert "tag hosts: 'a.test:80'" in machine.join(balancer, "--hosts=a.test:80", code=1)
+    assert "tag sticky: 'yes'" in machine.join(balancer, "--hosts=a.test", "--tag=sticky=yes", code=1)
+    assert not machine.path(SETTINGS).exists()
+    shown = machine.join(balancer, "--dry-run", "--hosts=a.test,b.test", "--hosts=*.c.test", "--paths=/api,/a=b")
+    assert json.dumps({"hosts": "a.test,b.test,*.c.test", "paths": "/api,/a=b"}) in shown
+    assert "warning" in machine.join(balancer, "--dry-run", "--tag=paths=C:")
+
+
 def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachine) -> None:
     machine.join(balancer)
     api = WebServer.start(machine.web.address)

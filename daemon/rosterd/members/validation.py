@@ -21,6 +21,7 @@ from typing import Final, Protocol
 from rosterd.escaping import SHOWN_LENGTH, printable, shown_name
 from rosterd.model import Address, AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
 from rosterd.model.server import NO_TAGS
+from rosterd_node.tags import VALUE, VALUE_RULE, canonical, expected
 
 # --- addresses ---------------------------------------------------------------------------------------------------
 
@@ -77,8 +78,6 @@ def denial_reason(address: Address) -> str:
 # --- records -----------------------------------------------------------------------------------------------------
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}", re.ASCII)
-VALUE = re.compile(r"[A-Za-z0-9._:/-]{1,64}", re.ASCII)
-NUMBER = re.compile(r"[0-9]{1,5}", re.ASCII)
 
 RESERVED_NAMES = frozenset({"FRONTEND", "BACKEND"})
 """Names of HAProxy's own rows in its statistics."""
@@ -151,8 +150,8 @@ def parse_member(record: MemberRecord, rules: TagRules = NO_RULES) -> Member | Q
             node=_name("tag node", raw[b"node"]) if b"node" in raw else name,
             address=_address(record.address),
             role=tags.get("role"),
-            port=_port(raw, "port"),
-            weight=_weight(raw, "weight"),
+            port=_number(raw, "port"),
+            weight=_number(raw, "weight"),
             state=_state(raw, "state"),
             tags=tags,
             service_tags=_service_tags(raw, _services_in(tags), rules.names),
@@ -180,7 +179,7 @@ def _check_tags(tags: Mapping[bytes, bytes], service: TaggedService) -> None:
         if raw is not None and not _fits(raw.decode("ascii", "replace"), pattern):
             if not VALUE.fullmatch(raw.decode("ascii", "replace")):
                 raise _InvalidField(
-                    f"tag {tag} {_shown(raw)} must be 1 to 64 letters, digits, '.', '_', ':', '/' or '-', since "
+                    f"tag {tag} {_shown(raw)} must be {VALUE_RULE}, since "
                     f"services.tags of {service.name} gives it to the template"
                 )
             raise _InvalidField(
@@ -259,7 +258,7 @@ def _service_tags(
     for name in suffixes:
         try:
             found[name] = ServiceTags(
-                _port(tags, f"port.{name}"), _weight(tags, f"weight.{name}"), _state(tags, f"state.{name}")
+                _number(tags, f"port.{name}"), _number(tags, f"weight.{name}"), _state(tags, f"state.{name}")
             )
         except _InvalidField:
             if name in services:
@@ -267,29 +266,22 @@ def _service_tags(
     return found
 
 
-def _port(tags: Mapping[bytes, bytes], tag: str) -> int | None:
-    return _number(tags, tag, 1, 65535)
-
-
-def _weight(tags: Mapping[bytes, bytes], tag: str) -> int | None:
-    return _number(tags, tag, 0, 256)
-
-
-def _number(tags: Mapping[bytes, bytes], tag: str, minimum: int, maximum: int) -> int | None:
-    raw = tags.get(tag.encode())
-    if raw is None:
-        return None
-    text = raw.decode("ascii", "replace")
-    if not NUMBER.fullmatch(text) or not minimum <= int(text) <= maximum:
-        raise _InvalidField(f"tag {tag} {_shown(raw)} is not a number from {minimum} to {maximum}")
-    return int(text)
+def _number(tags: Mapping[bytes, bytes], tag: str) -> int | None:
+    value = _canonical(tags, tag)
+    return None if value is None else int(value)
 
 
 def _state(tags: Mapping[bytes, bytes], tag: str) -> AdminState:
+    value = _canonical(tags, tag)
+    return AdminState.READY if value is None else AdminState(value)
+
+
+def _canonical(tags: Mapping[bytes, bytes], tag: str) -> str | None:
+    """Return a port, weight or state; None if the member has no such tag."""
     raw = tags.get(tag.encode())
     if raw is None:
-        return AdminState.READY
-    try:
-        return AdminState(raw.decode("ascii").lower())
-    except ValueError:  # of the state or of its bytes
-        raise _InvalidField(f"tag {tag} {_shown(raw)} is not one of ready, drain, maint") from None
+        return None
+    value = canonical(tag, raw.decode("ascii", "replace"))
+    if value is None:
+        raise _InvalidField(f"tag {tag} {_shown(raw)} is not {expected(tag)}")
+    return value

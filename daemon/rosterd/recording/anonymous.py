@@ -23,7 +23,6 @@ from rosterd.hold_reasons import REASONS
 from rosterd.members.table import ROLE
 from rosterd.members.validation import (
     NAME,
-    NUMBER,
     RESERVED_NAMES,
     denial_reason,
     effective_address,
@@ -36,6 +35,7 @@ from rosterd.recording.frames import Frame, Json
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.settings.servers import static_name
 from rosterd.settings.values import STORED
+from rosterd_node.tags import NUMBER
 
 HARMLESS_OF_SERVICE: Final = frozenset({"port", "weight", "min_servers", "max_servers", "sticky", "canary_percent"})
 """Numbers and choices that decide which members serve. No free text belongs here."""
