@@ -32,6 +32,7 @@ KEPT: Final = TREE / "build" / "deb"
 BUILD_S: Final = 900.0
 PLATFORMS: Final = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 NOT_NEEDED: Final = (
+    "acme/_internal/tests",
     "bin",
     "share",
     "supervisor",
