@@ -25,7 +25,8 @@ from rosterd import compat
 from rosterd.admin.metrics import MetricsCollector
 from rosterd.api.overview import overview_of
 from rosterd.paths import ENV_PREFIX
-from rosterd.settings import Settings, needs_restart
+from rosterd.services.keys import SINGULAR, marked, template_keys
+from rosterd.settings import ServiceSettings, Settings, needs_restart
 from rosterd.telemetry.metrics import Metrics
 from serf_rpc.session_steps import TRANSITIONS, State
 from tests.bench import page as bench_page
@@ -59,7 +60,7 @@ _KINDS: Final = {
 OPENING: Final = """\
 # Settings
 
-<!-- Made by `python -m tools.generated_docs` from daemon/rosterd/settings: edit the descriptions there. -->
+<!-- Made by `python -m tools.generated_docs` from daemon/rosterd/{settings,services}: edit the descriptions there. -->
 
 One TOML file: `--settings FILE`, the variable `ROSTERD_SETTINGS`, or `/etc/rosterd/rosterd.toml` where it exists.
 Without a file every key has its default.
@@ -108,7 +109,7 @@ def settings_page() -> str:
     classes: Mapping[str, Schema] = schema["$defs"]
     parts = [OPENING]
     for section, shape in schema["properties"].items():
-        if section != "services":
+        if section not in {"services", "declared"}:
             parts.append(_section(section, classes[_class_of(shape)]))
     parts.append(_services(classes))
     return "\n".join(parts)
@@ -128,14 +129,16 @@ def _section(section: str, shape: Schema) -> str:
 
 def _services(classes: Mapping[str, Schema]) -> str:
     service = classes["ServiceSettings"]
+    singular = ", ".join(f"`{key}`" for key in ServiceSettings.model_fields if key in marked(ServiceSettings, SINGULAR))
     lines = [
         "## `[[services]]`",
         "",
-        f"{service['description']} The first one with mode `http` is the default. An edit needs no restart.",
+        f"{service['description']} An edit needs no restart. A [custom template](template.md) that ignores",
+        "a key which it should use is warned of; one that ignores a key which it must use is rejected.",
         "",
         """As a variable, all of them: `ROSTERD_SERVICES='[{"name": "nodes", "match": {"role": "backend"}}]'`.""",
         "",
-        *_table_of({key: field for key, field in service["properties"].items() if key != "check"}),
+        *_table_of({key: field for key, field in service["properties"].items() if key != "check"}, ServiceSettings),
         "",
         "### `[services.server_tls]`",
         "",
@@ -149,14 +152,27 @@ def _services(classes: Mapping[str, Schema]) -> str:
         "",
         *_table_of(classes["CheckSettings"]["properties"]),
         "",
+        "## `[[declared]]`",
+        "",
+        f"{classes['Block']['description']} These [sites](sites.md) inherit any other key of `[[services]]` but",
+        f"{singular}.",
+        "",
+        "Variables such as `ROSTERD_DECLARED__HOSTS=*` add one block, or override the file's block with these `hosts`.",
+        "",
+        *_table_of({key: classes["Block"]["properties"][key] for key in ("hosts", "max_services")}),
+        "",
     ]
     return "\n".join(lines)
 
 
-def _table_of(fields: Mapping[str, Schema]) -> Iterator[str]:
-    yield from ("| key | value | default | meaning |", "|---|---|---|---|")
+def _table_of(fields: Mapping[str, Schema], model: type[ServiceSettings] | None = None) -> Iterator[str]:
+    """With `model`, the table also says what a template owes to each key."""
+    yield f"| key | value | default | meaning |{' a template |' if model else ''}"
+    yield f"|---|---|---|---|{'---|' if model else ''}"
     for key, field in fields.items():
-        yield f"| `{key}` | {_value(key, field)} | {_default(field)} | {_meaning(field)} |"
+        use = template_keys(model).get(key) if model else None
+        duty = f" {use.duty.value if use else ''} |" if model else ""
+        yield f"| `{key}` | {_value(key, field)} | {_default(field)} | {_meaning(field)} |{duty}"
 
 
 def _class_of(shape: Schema) -> str:

@@ -155,10 +155,14 @@ def template_variables(tree):
         properties = [name for name, each in vars(kind).items() if isinstance(each, property) and name == "endpoint"]
         return [each.name for each in dataclasses.fields(kind)] + properties
 
+    def view_keys():
+        marked = importlib.import_module("rosterd.services.keys").template_keys(found.ServiceSettings)
+        return {*marked, *views.ServiceView.__annotations__}
+
     variables = {
         "": ["structure", "proxy", "services"] if is_first else names(views.Variables),
         "proxy.": list(found.ProxySettings.model_fields),
-        "service.": names(views.ServiceView),
+        "service.": names(views.ServiceView) if dataclasses.is_dataclass(views.ServiceView) else view_keys(),
         "service.check.": found.CheckSettings.model_fields,
         "server.": [*names(model.Server), "state.value", "address.version"],
     }

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.template import Part
-from rosterd.config.template_rules import ignored_settings
 from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of
 from rosterd.proxy.runtime_api.actions import lines_of
+from rosterd.services.routes import Router as Routes
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
-from rosterd.settings.routes import matching_routes
 from tests.support.balancer import TEMPLATE, Balancer
 from tests.support.haproxy_process import HAProxyProcess
 from tests.support.loopback import free_port
@@ -113,7 +113,7 @@ def test_request_without_a_route(router, unrouted, expected):
     router.apply({"name": "admin", "hosts": ["admin.test"]}, {"name": "shop", "hosts": ["a.test"]}, unrouted=unrouted)
     assert [router.ask(host=host) for host in ("other.test", router.haproxy.address, "")] == [expected] * 3
     assert (router.ask(host="admin.test"), router.ask()) == ("admin /", "shop /")
-    assert bool(matching_routes(router.services, unrouted, "other.test", "/")) is (expected != "404")
+    assert bool(Routes(router.services, unrouted).matching("other.test", "/")) is (expected != "404")
 
 
 def test_rule_on_the_service_sees_requests_of_the_default_service(router):
@@ -137,7 +137,8 @@ def test_haproxy_agrees_with_the_explanation_while_routes_change(router):
         ]
         router.apply({"name": "web"}, *services)
         for host, target in ((host, target) for host in names for target in chance.sample(targets, 5)):
-            route, service = matching_routes(router.services, None, host, target)[0]
+            route, name = Routes(router.services, None).matching(host, target)[0]
+            service = next(each for each in router.services if each.name == name)
             assert router.ask(target, f"{host}:80") == f"{service.name} {target}", (host, services)
             winners[route] += 1
     assert len(winners) > 20

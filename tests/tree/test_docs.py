@@ -137,10 +137,10 @@ def test_upgrade_page_lists_the_old_names() -> None:
 
 
 def test_template_variables_are_complete() -> None:
-    """The template guide lists exactly the fields of a service, its check and a server."""
+    """The template guide lists what a service has besides its keys, and the fields of its check and of a server."""
     page = docs("template.md")
     of_service = {name: row["content"] for row in page.rows("service") for name in spans(row["service"])}
-    assert set(of_service) == {field.name for field in dataclasses.fields(ServiceView)}
+    assert set(of_service) == {"KEY", *ServiceView.__annotations__} - {"name"}
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
     of_server = {name for row in page.rows("server") for name in spans(row["server"])}
     assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint"}
@@ -277,9 +277,12 @@ def sections() -> dict[str, frozenset[str]]:
     found = {
         section: frozenset(shapes[field.annotation.__name__]["properties"])
         for section, field in Settings.model_fields.items()
-        if field.annotation is not None and section != "services"
+        if field.annotation is not None and section not in {"services", "declared"}
     }
-    return found | {"services": frozenset(shapes["ServiceSettings"]["properties"])}
+    return found | {
+        "services": frozenset(shapes["ServiceSettings"]["properties"]),
+        "declared": frozenset(shapes["Block"]["properties"]),
+    }
 
 
 def is_module(word: str) -> bool:

@@ -26,7 +26,7 @@ from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.reconcile.report import Report
-from rosterd.settings.canaries import stand_ins
+from rosterd.services.canaries import stand_ins
 from rosterd.telemetry.metrics import Metrics
 
 NO_SERVICE = ""

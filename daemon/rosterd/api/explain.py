@@ -23,11 +23,11 @@ from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
+from rosterd.services.canaries import stand_ins, with_main_host
+from rosterd.services.routes import DEFAULT, Router
 from rosterd.settings import ServiceSettings, with_assignment
-from rosterd.settings.canaries import stand_ins, with_main_host
-from rosterd.settings.routes import DEFAULT, matching_routes
 from rosterd.settings.schema import effective_check
-from rosterd.settings.values import as_clients_send
+from rosterd.values import as_clients_send
 from rosterd.weights.effective import Weights
 
 _START_AGENT = "start its Serf agent and join it to the cluster; for a labelled container, see the registrar's log"
@@ -332,11 +332,14 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
     if parts.scheme == "http" and report.tls.is_on and report.tls.redirect and not is_challenge:
         yield _passes("redirect", "clients get 301 to HTTPS, where the next stages apply", setting="tls.redirect")
-    if not (found := matching_routes(report.services, report.unrouted, host, path)):
-        yield _fails("route", "no route matches, so HAProxy responds with 404", remedy="add one to `hosts` or `paths`")
+    found = Router(report.services, report.unrouted, report.service_table.fences).matching(host, path)
+    route, name = found[0] if found else (DEFAULT, None)
+    if name is None:
+        remedy = "add one to `hosts` or `paths`" if route == DEFAULT else "declare it with a member's tag `hosts`"
+        yield _fails("route", "no route matches, so HAProxy responds with 404", remedy=remedy)
         return
-    (route, service), name = found[0], found[0][1].name
-    beaten = "; ".join(f"{other} ({owner.name})" for other, owner in found[1:] if other != DEFAULT)
+    service = next(each for each in report.services if each.name == name)
+    beaten = "; ".join(f"{other} ({owner})" for other, owner in found[1:] if other != DEFAULT and owner)
     text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
     if route == DEFAULT:
         yield _passes("route", "no route matches, and this is the default service", service=name)

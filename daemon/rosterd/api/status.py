@@ -43,8 +43,8 @@ from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
+from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
-from rosterd.settings.routes import default_service
 from rosterd.weights.effective import Weights
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10

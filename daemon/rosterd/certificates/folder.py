@@ -16,11 +16,11 @@ from functools import partial
 from pathlib import Path
 
 from rosterd.certificates.changes import BadCertificate, Certificate, FileResult, KeyMissing
-from rosterd.settings.values import FILE_NAME
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import read_regular, stamp_of
 from rosterd.system.settling import FileChange, FileState, FileStates, Settling, state_of_file
 from rosterd.system.watcher import Watcher
+from rosterd.values import FILE_NAME
 
 MAX_SOURCES = 10_000
 MAX_FILE_BYTES = 1024 * 1024

@@ -31,12 +31,12 @@ from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_
 from rosterd.certificates.folder import NOTHING_FOUND
 from rosterd.certificates.keeper import loaded_certificates, read_copies
 from rosterd.config.files import Sources, load_within, template_within
+from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.last_good import check_state_dir
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
 from rosterd.config.template_engine import ignored_lines
-from rosterd.config.template_rules import ignored_settings
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import (
@@ -71,7 +71,6 @@ from rosterd.model import (
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
 from rosterd.policy.candidates import Ports, ambiguous_ports, moved_servers
-from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.proxy.runtime_api.actions import lines_of
@@ -83,8 +82,8 @@ from rosterd.reconcile.planning.diff import PlanningContext
 from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
 from rosterd.serf.rpc import gossip_encryption
+from rosterd.services.routes import unintended_default
 from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
-from rosterd.settings.routes import unintended_default
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import label_of, not_utf8, opened, read_all
 from rosterd.system.network import read_addresses
@@ -232,11 +231,11 @@ async def _plan(
     socket = HAProxySocket(loaded.proxy.runtime_socket, loaded.proxy.socket_timeout_s)
     running = await observe(socket, OBSERVE_WITH_SESSIONS)
     if not view.served:
-        view = replace(view, served=inherited_lines(running, loaded.services, revision.template_servers))
+        view = replace(view, served=inherited_lines(running, revision.services, revision.template_servers))
         view = replace(view, overrides=_manual_states(view.served))
     view = replace(view, answering=answers_in(running))
     desired = await renderer.desired(revision, _decided(revision, table, view, status))
-    desired = with_shares(desired, running, loaded.services, table.entries, status)
+    desired = with_shares(desired, running, revision.table.services, table.entries, status)
     situation = _situation(revision, desired, running, status)
     planned = _planned(situation, status)
     refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
@@ -300,6 +299,7 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
     return PlannerInput(
         desired=desired,
         settings=revision.settings,
+        services=revision.services,
         running=running,
         text=text_on_disk(texts, running, template_servers_of(desired, running, revision)),
         seen=PlanningContext(_NOW, departed=departed),
@@ -431,10 +431,10 @@ def _decided(
     revision: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
 ) -> tuple[Backend, ...]:
     settings = revision.settings
-    decision = decide(table, settings.services, view, settings.policy, _NOW)
+    decision = decide(table, revision.table.services, view, settings.policy, _NOW)
     _warn_of_left_out(_left_out(table, decision, is_of_file=not status))
     before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
-    return paced(decision.backends, settings, revision.tracked_services, before)
+    return revision.paced(decision.backends, before)
 
 
 def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator[tuple[str, str]]:
@@ -480,7 +480,8 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
     warnings += (*ignored_lines(revision.template), *doubtful_values(loaded.services, loaded.proxy.last_server_grace_s))
     warnings += unintended_default(loaded.services, loaded.proxy.unrouted)
-    samples = [in_each_service(loaded.services, servers) for servers in ((), SAMPLES)]
+    revision = revision.with_samples()
+    samples = [in_each_service(revision.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]
     warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
     if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
@@ -496,7 +497,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
         )
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
-    names = frozenset(service.name for service in loaded.services)
+    names = frozenset(revision.table.by_name)
     if why := asyncio.run(renderer.separated(revision, revision.variables(samples[1]), Loops(names))).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")

@@ -171,7 +171,7 @@ def _interface_of(address: IPv4Interface | IPv6Interface) -> str | None:
 
 def _clients_endpoint(shared: SharedAddress, settings: Settings) -> str:
     """Return where this machine reaches its own HAProxy, which has to listen at every address."""
-    has_http = any(service.mode == "http" for service in settings.services)
+    has_http = settings.serves_http
     binds = settings.proxy.http_bind if has_http else ",".join(one.bind or "" for one in settings.services)
     for address, port in bind_endpoints(binds):
         if address.is_unspecified and address.version >= shared.address.version:

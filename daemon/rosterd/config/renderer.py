@@ -24,6 +24,7 @@ from functools import partial
 from operator import attrgetter, is_
 from typing import Any, Protocol
 
+from rosterd.config import template_types
 from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, max_cpu_s
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import Rollout
@@ -43,8 +44,8 @@ from rosterd.model import Backend, Desired, Options, ParsedConfig, ServerText
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.config_text.lines import split_words
 from rosterd.proxy.config_text.parser import server_options
+from rosterd.services.servers import static_host
 from rosterd.settings import Settings
-from rosterd.settings.servers import static_host
 from rosterd.system.event_loop import in_thread
 from rosterd.system.resolver import followed_names
 
@@ -241,7 +242,7 @@ class _Pickler(pickle.Pickler):
 
     def reducer_override(self, value: object) -> Any:  # noqa: ANN401  Python's signature
         if type(value) is ServiceView and value.servers:
-            return with_columns, (replace(value, servers=()), *columns_of(value.servers))
+            return with_columns, (template_types.changed(value, servers=()), *columns_of(value.servers))
         return NotImplemented
 
 
@@ -370,7 +371,7 @@ class _Frame:
 
     def is_of(self, revision: ConfigRevision) -> bool:
         is_same = self.revision is revision or self.revision == revision
-        return is_same and self.revision.balancers == revision.balancers
+        return is_same and self.revision.has_surroundings_of(revision)
 
     def desired(
         self, last: Desired | None, backends: tuple[Backend, ...], changes: Sequence[_Change], lines: Iterable[str]

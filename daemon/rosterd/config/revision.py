@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
+from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
@@ -14,9 +15,12 @@ from rosterd.config.template_variables import (
     Trial,
     finished,
     in_each_service,
+    routes,
+    service_view,
     structure_digest,
     trial_variables,
     variables,
+    wildcard_labels,
     with_servers,
 )
 from rosterd.errors import TemplateError
@@ -24,8 +28,12 @@ from rosterd.members.table import UNKNOWN, Table, balancers_of
 from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ParsedConfig
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
+from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.proxy.config_text.parser import frame_digest, read_contents, with_factors
+from rosterd.proxy.config_text.parser import frame_digest, read_contents, section_names, with_factors
+from rosterd.services.blocks import DeclaredService
+from rosterd.services.keys import Duty
+from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
 
@@ -39,37 +47,54 @@ def is_of_revision(structure: str, other: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
+class _Findings:
+    """What the trial texts say about each service of the settings, and about the sample of each block."""
+
+    template_servers: TemplateServers
+    tracked_services: Mapping[str, str]
+    check_requests: Mapping[str, str]
+    samples: tuple[DeclaredService, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class ConfigRevision:
-    """Settings and template: the part of the configuration that does not depend on members.
+    """Settings and template: the part of the configuration that an edit changes, and that can be rolled back.
 
     `structure` is a digest of what they render without servers and with sample servers. `template_servers` are
     the servers in the services' sections that belong to no member. `tracked_services` has the service that a service
     tracks, by the tracking one: its servers take their health from the same members' servers there (`track`).
+
+    Declared services and balancers come and go with members. They change the fields from `table` on, and no identity.
     """
 
     settings: Settings
     template: Template
     structure: str = field(compare=False)
     binds: frozenset[Endpoint] = field(compare=False)
-    template_servers: TemplateServers = field(compare=False)
-    tracked_services: Mapping[str, str] = field(compare=False)
-    services: tuple[ServiceSettings, ...] = field(compare=False, repr=False)
-    """The services with their effective values."""
-    check_requests: Mapping[str, str] = field(compare=False)
-    """The request of each HTTP check as the template writes it, by section."""
     broken_rules: tuple[str, ...] = field(compare=False)
     """A sentence for each rule of `template_rules` that the template breaks."""
+    section_names: frozenset[str] = field(compare=False)
+    """The names of the sections that the template writes, which no declared service can have."""
+    may_name_balancers: bool = field(compare=False)
+    findings: _Findings = field(compare=False, repr=False)
     without_servers: Variables = field(compare=False, repr=False)
     """The template's variables without servers."""
-    ports: Ports = field(compare=False, repr=False)
+
+    table: ServiceTable = field(compare=False, repr=False)
+    services: tuple[ServiceSettings, ...] = field(compare=False, repr=False)
+    """The services of the table with their effective values."""
+    template_servers: TemplateServers = field(compare=False, default_factory=dict)
+    tracked_services: Mapping[str, str] = field(compare=False, default_factory=dict)
+    check_requests: Mapping[str, str] = field(compare=False, default_factory=dict)
+    """The request of each HTTP check as the template writes it, by section."""
+    ports: Ports = field(compare=False, repr=False, default=Ports(()))
     """Which services each member matches, and at which port."""
-    own_weights: frozenset[str] = field(compare=False)
+    own_weights: frozenset[str] = field(compare=False, default=frozenset())
     """The services in which each balancer has weights of its own."""
-    is_adjusted: bool = field(compare=False)
+    is_adjusted: bool = field(compare=False, default=False)
     """True if the effective weights of some service follow its servers' health."""
-    may_name_balancers: bool = field(compare=False)
     balancers: Balancers = field(default=UNKNOWN, compare=False)
-    """The balancers that the template's variables have: like servers, they come and go with members."""
+    """The balancers that the template's variables have."""
 
     @classmethod
     def of(
@@ -79,27 +104,84 @@ class ConfigRevision:
 
         Raises `TemplateError` if the text has no line with its structure.
         """
-        trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.services
+        trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.trial_services
         structure = structure_digest(template, trial)
         empty = read_contents(trial.empty, _names(in_each_service(services, ())))
         sampled = read_contents(trial.sampled, _names(in_each_service(services, SAMPLES)))
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
-        return cls(
+        broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
+        tried = cls(
             settings,
             template,
             structure,
             binds=frozenset(settings.binds()),
-            template_servers=_template_servers(settings, empty, sampled),
-            tracked_services=_tracked_services(settings, sampled),
+            broken_rules=(*broken, *ignored_settings(template, settings, Duty.MUST)),
+            section_names=section_names(empty),
+            may_name_balancers=template.may_name_balancers,
+            findings=_Findings(
+                _template_servers(services, empty, sampled),
+                _tracked_services(services, sampled),
+                _check_requests(services, sampled),
+                settings.samples,
+            ),
+            without_servers=replace(without_servers, dns_servers=dns_servers, has_declared=bool(settings.declared)),
+            table=ServiceTable.of(services),
             services=tuple(effective_service(each, settings.proxy, services) for each in services),
-            check_requests=_check_requests(services, sampled),
-            broken_rules=broken_rules(template, trial, settings.proxy, services, settings.tls),
-            without_servers=replace(without_servers, dns_servers=dns_servers),
-            ports=Ports(services),
+        )
+        return tried.with_services(ServiceTable.of(settings.services))
+
+    def with_services(self, table: ServiceTable) -> ConfigRevision:
+        """Return the same revision with these services. What is known of an unchanged one is reused."""
+        if table is self.table:
+            return self
+        known = {
+            given.name: (effective, view)
+            for given, effective, view in zip(
+                self.table.services, self.services, self.without_servers.services, strict=True
+            )
+            if table.by_name.get(given.name) is given
+        }
+        for new in (each for each in table.services if each.name not in known):
+            effective = effective_service(new, self.settings.proxy, table.services)
+            known[new.name] = effective, service_view(effective)
+        services, findings = tuple(known[name][0] for name in table.by_name), self.findings
+        tried_as = {each.name: self._tried_as(each) for each in services}
+        return replace(
+            self,
+            table=table,
+            services=services,
+            without_servers=replace(
+                self.without_servers,
+                services=tuple(known[name][1] for name in table.by_name),
+                routes=routes(services),
+                wildcard_labels=wildcard_labels((*services, *self.settings.declared)),
+            ),
+            template_servers={name: findings.template_servers[tried] for name, tried in tried_as.items()},
+            tracked_services={
+                name: findings.tracked_services[tried]
+                for name, tried in tried_as.items()
+                if tried in findings.tracked_services
+            },
+            check_requests={**findings.check_requests, **dict(_declared_checks(services))},
+            ports=Ports(table.services),
             own_weights=frozenset(service.name for service in services if service.has_own_weights),
             is_adjusted=any(service.is_adjusted for service in services),
-            may_name_balancers=template.may_name_balancers,
         )
+
+    def with_samples(self) -> ConfigRevision:
+        """Return the same revision with a sample service for each block of `[[declared]]`, for `haproxy -c`."""
+        return self.with_services(ServiceTable.of(self.settings.services, Source(self.findings.samples)))
+
+    def has_surroundings_of(self, other: ConfigRevision) -> bool:
+        """True if both have the same services and balancers."""
+        return self.table is other.table and self.balancers == other.balancers
+
+    def _tried_as(self, service: ServiceSettings) -> str:
+        return self.findings.samples[service.block].name if isinstance(service, DeclaredService) else service.name
+
+    def paced(self, backends: Sequence[Backend], before: Sequence[Backend]) -> tuple[Backend, ...]:
+        """Return the backends with the factors of their check intervals; `before` has the previous ones."""
+        return paced(backends, self.services, self.settings.proxy.max_checks_per_s, self.tracked_services, before)
 
     def beside(self, table: Table, own: Address | None) -> ConfigRevision:
         """Return the same revision with the balancers of a member table; `own` is this one's address."""
@@ -132,7 +214,8 @@ class ConfigRevision:
 
     def with_comments(self, config: str, backends: Iterable[Backend]) -> str:
         """Return the configuration with the entries of the map and the factors of the check intervals."""
-        return with_factors(with_hosts(config, str(self.without_servers.proxy.hosts_file), self.services), backends)
+        path = str(self.without_servers.proxy.hosts_file)
+        return with_factors(with_hosts(config, path, self.services, self.table.fences), backends)
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:
         """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""
@@ -141,8 +224,9 @@ class ConfigRevision:
 
 def trial_of(settings: Settings, dns_servers: tuple[str, ...] = ()) -> tuple[Variables, ...]:
     """Return the variables with which a template is tried against these settings."""
-    trial = trial_variables(settings.proxy, settings.services, rule_samples(settings.services), settings.tls)
-    return tuple(replace(each, dns_servers=dns_servers) for each in trial)
+    services = settings.trial_services
+    trial = trial_variables(settings.proxy, services, rule_samples(services), settings.tls)
+    return tuple(replace(each, dns_servers=dns_servers, has_declared=bool(settings.declared)) for each in trial)
 
 
 def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int | None]]:
@@ -163,18 +247,25 @@ def _check_requests(services: Iterable[ServiceSettings], sampled: ParsedConfig) 
     }
 
 
-def _template_servers(settings: Settings, *parsed: ParsedConfig) -> TemplateServers:
+def _declared_checks(services: Iterable[ServiceSettings]) -> Iterator[tuple[str, str]]:
+    """A member's tag may change the request of its block's sample."""
+    for each in services:
+        if isinstance(each, DeclaredService) and (check := each.check).type == "request":
+            yield each.name, f"{check.method} {check.path}{f' on port {check.port}' if check.port else ''}"
+
+
+def _template_servers(services: Iterable[ServiceSettings], *parsed: ParsedConfig) -> TemplateServers:
     """Return the servers that the text has without members, or beside the sample servers: no member is behind them."""
-    found: dict[str, dict[str, int | None]] = {service.name: {} for service in settings.services}
+    found: dict[str, dict[str, int | None]] = {service.name: {} for service in services}
     for contents in parsed:
         for (service, name), number in contents.template_servers.items():
             found[service].setdefault(name, number)
     return found
 
 
-def _tracked_services(settings: Settings, sampled: ParsedConfig) -> Mapping[str, str]:
+def _tracked_services(services: Iterable[ServiceSettings], sampled: ParsedConfig) -> Mapping[str, str]:
     """Return the services in which a member's server tracks the same member's server in another service."""
-    names = {service.name for service in settings.services}
+    names = {service.name for service in services}
     found: dict[str, str] = {}
     for (service, name), options in sampled.options.items():
         for word, value in pairwise(options):

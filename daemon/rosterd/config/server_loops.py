@@ -21,7 +21,7 @@ from jinja2.runtime import Context
 
 from rosterd.config.template import Template
 from rosterd.config.template_engine import Sandbox, generated, place_of
-from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables
+from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
 from rosterd.model import Server
 
@@ -84,7 +84,7 @@ class _Run:
 
     def __init__(self, variables: Variables, nonempty: Container[str]) -> None:
         services = (
-            replace(each, servers=_Servers(self, each.name, has_any=each.name in nonempty))  # type: ignore[arg-type]
+            changed(each, servers=_Servers(self, each.name, has_any=each.name in nonempty))
             for each in variables.services
         )
         self.variables = replace(variables, services=tuple(services))

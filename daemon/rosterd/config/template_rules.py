@@ -25,8 +25,7 @@ from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
 from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import lines_with_options
-from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
-from rosterd.settings.routes import default_service
+from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
 
 MAX_RULES_SHOWN = 10
 
@@ -127,40 +126,6 @@ def _trailing_whitespace(template: Template) -> Iterator[str]:
         if found := re.search(r"(?m)(?<![+-])%\}[ \t]+$", source):
             line = source.count("\n", 0, found.start()) + 1
             yield f"{label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
-
-
-def ignored_settings(template: Template, settings: Settings) -> Iterator[str]:
-    """Yield a warning for each key that is set, and that only a line of the template can put into effect."""
-    source = "".join((template.source, *(part.source for part in template.parts)))
-    services, proxy = settings.services, settings.proxy
-    first = next((each for each in services if each.mode == "http"), None)
-    default = default_service(services, proxy.unrouted)
-    needs = {
-        "proxy.trusted_proxies": (proxy.trusted_proxies is not None, "trusted_proxies"),
-        "proxy.accept_proxy_protocol": (proxy.accept_proxy_protocol, "accept_proxy_protocol"),
-        "check.host": (any(each.check.host for each in services), "check.host"),
-        "check.status": (any(each.check.status for each in services), "check.status"),
-        "check.port": (any(each.check.port for each in services), "check.port"),
-        "services.retries": (any(each.retries is not None for each in services), "service.retries"),
-        "services.retry_on": (any(each.retry_on for each in services), "service.retry_on"),
-        "services.wait_for_server_s": (any(each.wait_for_server_s for each in services), "wait_for_server_s"),
-        "services.paths": (any(each.paths for each in services), ".paths"),
-        "services.strip_path": (any(each.strip_path for each in services), ".strip_path"),
-        "services.canary_of": (any(each.canary_of for each in services), ".canary_of"),
-        "that the default service is not the first": (default is not first, "default_service"),
-        "proxy.last_server_grace_s": (bool(proxy.last_server_grace_s), "last_server_grace_s"),
-        "check.type": (any(each.check.type == "connect" for each in services), "check.type"),
-        "server_tls.sni": (any(each.server_tls and each.server_tls.sni == "host" for each in services), ".sni"),
-        "services.protocol": (any(each.protocol == "h2" for each in services), "service.protocol"),
-        **{
-            f"services.{key}": (any(getattr(each, key) for each in services), f"service.{key}")
-            for key in ("sticky", "server_tls", "static_servers", "server_timeout_s", "tunnel_timeout_s")
-        },
-        "services.sticky_name": (any(each.sticky_name for each in services), "service.sticky_name"),
-    }
-    for key, (is_set, word) in needs.items():
-        if is_set and word not in source:
-            yield f"{template.label}: ignores {key}: copy the lines that use it from the shipped template"
 
 
 def _samples_of(services: Iterable[ServiceSettings]) -> Mapping[str, tuple[Server, ...]]:

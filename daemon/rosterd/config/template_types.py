@@ -6,7 +6,7 @@ Pure, and fast to import: the rendering process imports this module instead of t
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -35,40 +35,22 @@ class CheckView(SimpleNamespace):
     """The health check of a service, with its keys as attributes."""
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceView:
-    """A service: its settings, and its servers in the desired state. `tags` are the names that each server has.
-
-    `defaults` names a `defaults` section for the services with the same balance, retries and kind of check.
-    """
+class ServiceView(SimpleNamespace):
+    """A service: the keys that `services/spec` marks for templates, and what is declared here."""
 
     name: str
-    mode: str
-    bind: str | None
-    balance: str
-    hosts: tuple[str, ...]
-    paths: tuple[str, ...]
-    strip_path: bool
-    canary_of: str | None
-    canary_percent: float | None
-    weight: int
-    static_servers: tuple[str, ...]
-    static_ids: Mapping[str, int]
-    sticky: str | None
-    sticky_name: str
-    protocol: str
-    server_tls: ServerTlsView | None
-    server_timeout_s: float | None
-    tunnel_timeout_s: float | None
-    server_maxconn: int | None
-    retry_on: str | None
-    retries: int | None
-    wait_for_server_s: float
-    max_waiting: int
+    source: str
     check: CheckView
     tags: tuple[str, ...]
+    """The names of the tags that each server has."""
+    static_ids: Mapping[str, int]
     defaults: str
+    """Names a `defaults` section for the services with the same balance, retries and kind of check."""
     servers: tuple[Server, ...]
+
+
+def changed(service: ServiceView, **values: object) -> ServiceView:
+    return ServiceView(**{**vars(service), **values})
 
 
 Columns: TypeAlias = tuple[list[Any], ...]
@@ -85,7 +67,7 @@ def with_columns(service: ServiceView, *columns: Sequence[Any]) -> ServiceView:
     """Return a service with the servers that these columns have."""
     names, ids, ports, weights, states, tags, kinds, numbers = columns
     addresses = (kind(number) for kind, number in zip(kinds, numbers, strict=True))
-    return replace(service, servers=tuple(map(Server, names, ids, addresses, ports, weights, states, tags)))
+    return changed(service, servers=tuple(map(Server, names, ids, addresses, ports, weights, states, tags)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +100,8 @@ class Variables:
     balancers: tuple[Balancer, ...]
     dns_servers: tuple[str, ...] = ()
     """The static servers whose names HAProxy's resolvers can follow."""
+    has_declared: bool = False
+    """True if members may declare services."""
 
 
 PLACEHOLDER: Final = "rosterd:servers"

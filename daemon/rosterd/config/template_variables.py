@@ -13,7 +13,16 @@ from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
 from rosterd.config.template import Template
-from rosterd.config.template_types import CheckView, ProxyView, Route, ServerTlsView, ServiceView, TlsView, Variables
+from rosterd.config.template_types import (
+    CheckView,
+    ProxyView,
+    Route,
+    ServerTlsView,
+    ServiceView,
+    TlsView,
+    Variables,
+    changed,
+)
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
@@ -23,10 +32,11 @@ from rosterd.policy.rules import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.parser import read_contents, without_sections
 from rosterd.proxy.config_text.state_file import with_server_state
-from rosterd.settings import WILDCARD, CheckSettings, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
-from rosterd.settings.routes import default_service
+from rosterd.services.keys import template_keys
+from rosterd.services.routes import default_service, routes_of
+from rosterd.services.servers import static_name
+from rosterd.settings import WILDCARD, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
 from rosterd.settings.schema import effective_retries, effective_service
-from rosterd.settings.servers import static_name
 
 USUAL_LABELS = 4
 """Wildcards up to this number of labels behind `*.` come and go without another text of the configuration."""
@@ -42,10 +52,12 @@ def routes(services: Iterable[ServiceSettings]) -> tuple[Route, ...]:
     """Return the routes by host name alone, in the order in which to test them: full names, then longer wildcards."""
     exact: list[Route] = []
     suffixes: list[Route] = []
-    for service in (each for each in services if each.takes_all_paths):
-        if names := tuple(host for host in service.hosts if not host.startswith(WILDCARD)):
+    for service in services:
+        whole = {route.host for route in routes_of(service) if not route.path}
+        hosts = [host for host in service.hosts if host.lower() in whole]
+        if names := tuple(host for host in hosts if not host.startswith(WILDCARD)):
             exact.append(Route(service.name, names, is_suffix=False))
-        ends = [host.removeprefix("*") for host in service.hosts if host.startswith(WILDCARD)]
+        ends = [host.removeprefix("*") for host in hosts if host.startswith(WILDCARD)]
         suffixes += [Route(service.name, (end,), is_suffix=True) for end in ends]
     return (*exact, *sorted(suffixes, key=lambda route: -len(route.hosts[0])))
 
@@ -133,7 +145,7 @@ def variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
         tls=_tls_view(tls, proxy) if tls.is_on else None,
-        services=tuple(_view(effective_service(service, proxy, services)) for service in services),
+        services=tuple(service_view(effective_service(service, proxy, services)) for service in services),
         default_service=default.name if default else None,
         routes=routes(services),
         wildcard_labels=wildcard_labels(services),
@@ -183,21 +195,17 @@ def _tls_view(tls: TlsSettings, proxy: ProxySettings) -> TlsView:
     return TlsView(**values, folder=proxy.tls_dir / CERTIFICATES, default_file=proxy.tls_dir / DEFAULT_CERTIFICATE)
 
 
-def _check_view(check: CheckSettings) -> CheckView:
-    return CheckView(**{key: getattr(check, key) for key in type(check).model_fields})
-
-
 def _with_servers(service: ServiceView, backend: Backend) -> ServiceView:
     factor, servers = backend.check_interval_factor, backend.servers
     if service.tags:  # a sample has none, nor has a server that HAProxy ran before its member was seen
         empty = dict.fromkeys(service.tags, "")
         servers = tuple(replace(server, tags={**empty, **server.tags}) for server in servers)
     if factor == 1:
-        return replace(service, servers=servers)
+        return changed(service, servers=servers)
     check = CheckView(**vars(service.check))
     check.interval_s *= factor
     check.down_interval_s *= factor
-    return replace(service, servers=servers, check=check)
+    return changed(service, servers=servers, check=check)
 
 
 def _defaults_name(service: ServiceSettings) -> str:
@@ -226,33 +234,17 @@ def static_ids(endpoints: Iterable[str]) -> dict[str, int]:
     return ids
 
 
-def _view(service: ServiceSettings) -> ServiceView:
-    return ServiceView(
-        name=service.name,
-        mode=service.mode,
-        bind=service.bind,
-        balance=service.balance,
-        hosts=service.hosts,
-        paths=service.paths,
-        strip_path=service.strip_path,
-        canary_of=service.canary_of,
-        canary_percent=service.canary_percent,
-        weight=service.weight,
-        static_servers=service.static_servers,
-        static_ids=static_ids(service.static_servers),
-        sticky=service.sticky,
-        sticky_name=service.sticky_name or service.name,
-        protocol=service.protocol,
-        server_tls=ServerTlsView(**dict(service.server_tls)) if service.server_tls else None,
-        server_timeout_s=service.server_timeout_s,
-        tunnel_timeout_s=service.tunnel_timeout_s,
-        server_maxconn=service.server_maxconn,
-        retry_on=service.retry_on,
-        retries=service.retries,
-        wait_for_server_s=service.wait_for_server_s,
-        max_waiting=service.max_waiting,
-        check=_check_view(service.check),
-        tags=tuple(service.tags),
-        defaults=_defaults_name(service),
-        servers=(),
-    )
+def service_view(service: ServiceSettings) -> ServiceView:
+    """Return a service with effective values as a template sees it, without servers."""
+    keys = {key: getattr(service, key) for key in template_keys(ServiceSettings)}
+    derived = {
+        "source": service.source,
+        "check": CheckView(**dict(service.check)),
+        "server_tls": ServerTlsView(**dict(service.server_tls)) if service.server_tls else None,
+        "sticky_name": service.sticky_name or service.name,
+        "static_ids": static_ids(service.static_servers),
+        "tags": tuple(service.tags),
+        "defaults": _defaults_name(service),
+        "servers": (),
+    }
+    return ServiceView(**{**keys, **derived})

@@ -96,8 +96,8 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
         return gone_members(reconciler.membership.table.entries.values(), haproxy.running, before)
 
     def stops() -> Mapping[str, float]:
-        settings = rollout.last_good_or_candidate.settings
-        return earlier_stops(settings.proxy, settings.services)
+        revision = rollout.last_good_or_candidate
+        return earlier_stops(revision.settings.proxy, (*revision.services, *revision.settings.samples))
 
     master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
     return OldWorkers(

@@ -20,7 +20,7 @@ from heapq import heapify, heappop, heappush
 from math import ceil
 
 from rosterd.model import Backend
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings
 
 _PART_AT_FIRST = 0.95
 """The part of the limit that the checks of a single service may use at first."""
@@ -30,7 +30,11 @@ _PART_AFTER_CHANGE = 0.75
 
 
 def paced(
-    backends: Sequence[Backend], settings: Settings, tracking: Container[str], before: Sequence[Backend]
+    backends: Sequence[Backend],
+    services: Sequence[ServiceSettings],
+    max_checks_per_s: float,
+    tracking: Container[str],
+    before: Sequence[Backend],
 ) -> tuple[Backend, ...]:
     """Return the backends with their check interval factors; `before` has the previous factors.
 
@@ -38,10 +42,10 @@ def paced(
     """
     checks_per_s = {
         each.service: len(each.servers) / service.check.interval_s
-        for each, service in zip(backends, settings.services, strict=True)
+        for each, service in zip(backends, services, strict=True)
         if each.servers and each.service not in tracking
     }
-    limit, last = float(settings.proxy.max_checks_per_s), {each.service: each for each in before}
+    limit, last = float(max_checks_per_s), {each.service: each for each in before}
     lowest = _factors(checks_per_s, limit if before else limit * _PART_AT_FIRST)
     factors: Mapping[str, int] = {
         service: last[service].check_interval_factor if service in last else lowest[service] for service in lowest

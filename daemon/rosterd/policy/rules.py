@@ -23,8 +23,8 @@ from rosterd.policy.candidates import (
 from rosterd.policy.exclusions import LOCAL_PORT, NAME_IN_TEMPLATE, OUTSIDE_NETWORKS, OWN_LISTENER, Exclusion, Kind
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
+from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings, ServiceSettings
-from rosterd.settings.servers import static_name
 
 # --- flap damping ------------------------------------------------------------------------------------------------
 

@@ -11,8 +11,8 @@ from typing import Final
 
 from rosterd.model import Server
 from rosterd.proxy import http2
+from rosterd.services.servers import ServerTlsSettings
 from rosterd.settings import CheckSettings, ServiceSettings
-from rosterd.settings.servers import ServerTlsSettings
 
 CONNECT_WITHIN_S: Final = 2.0
 """A server without TLS may never answer a handshake."""

@@ -20,7 +20,6 @@ from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
-from rosterd.policy.check_interval import paced
 from rosterd.policy.inputs import EndpointHistory
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
@@ -116,7 +115,7 @@ class Decider:
     @property
     def _services(self) -> frozenset[str]:
         revisions = self._rollout.newest, self._rollout.last_good_or_candidate
-        return frozenset(service.name for each in revisions for service in each.settings.services)
+        return frozenset(service.name for each in revisions for service in each.services)
 
     @property
     def server_count(self) -> int:
@@ -145,7 +144,7 @@ class Decider:
         services = {
             service.name: service
             for revision in (self._rollout.newest, self._rollout.last_good_or_candidate)
-            for service in revision.settings.services
+            for service in revision.services
         }
         found = inherited_lines(running, services.values(), self._all_template_servers())
         both = {name: {**lines, **self.served.get(name, {})} for name, lines in found.items()}
@@ -162,9 +161,9 @@ class Decider:
 
     async def take_members(self, now: float) -> tuple[Change, ...]:
         """Update the member table from the agent's newest reply; returns the changes."""
-        settings, served = self._rollout.last_good_or_candidate.settings, _ServedNames(self.served)
-        self._membership.take_own_weights(self._rollout.last_good_or_candidate.own_weights)
-        snapshot, services = self._agent.snapshot, settings.services
+        revision, served = self._rollout.last_good_or_candidate, _ServedNames(self.served)
+        self._membership.take_own_weights(revision.own_weights)
+        snapshot, settings, services = self._agent.snapshot, revision.settings, revision.table.services
         self._steps.note(self._membership.number_of_news(snapshot, services))
         return await self._steps.run(
             partial(self._membership.advance, snapshot, now, settings.policy, served=served, services=services)
@@ -260,7 +259,7 @@ class Decider:
 
     async def _desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""
-        backends = paced(backends, revision.settings, revision.tracked_services, self._last_backends)
+        backends = revision.paced(backends, self._last_backends)
         last = self._failure
         if last is not None and last.is_of(revision, backends) and self._clock() < last.at + FAILS_FOR_S:
             raise type(last.error)(str(last.error))
@@ -301,7 +300,8 @@ class Decider:
             self._guard_overridden = decision.guard_overridden != ""
         self.decision = decision
         self.served = decision.lines
-        log_check_intervals(self._last_backends, outcome.desired.backends, outcome.revision.settings)
+        services, max_checks_per_s = outcome.revision.services, outcome.revision.settings.proxy.max_checks_per_s
+        log_check_intervals(self._last_backends, outcome.desired.backends, services, max_checks_per_s)
         self._last_backends = outcome.desired.backends
 
 

@@ -16,7 +16,7 @@ from rosterd.members.table import Table
 from rosterd.model import AdminState, Backend, Member, ServerKey
 from rosterd.policy import NO_DECISION, Category, Decision, Exclusion, Held
 from rosterd.reconcile.state import Reachability
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings
 from rosterd.telemetry.events import MAX_LISTED, split_groups
 
 log = structlog.get_logger(__name__)
@@ -215,10 +215,12 @@ MAX_SINGLE_SERVICES = 10
 """Above this number of services whose check interval changes at once, one event has all of them."""
 
 
-def log_check_intervals(before: Sequence[Backend], after: Sequence[Backend], settings: Settings) -> None:
+def log_check_intervals(
+    before: Sequence[Backend], after: Sequence[Backend], services: Sequence[ServiceSettings], max_checks_per_s: float
+) -> None:
     """Log the services whose servers are checked more or less often than before, because their number has changed."""
     factors = {each.service: each.check_interval_factor for each in before}
-    pairs = zip(after, settings.services, strict=True)
+    pairs = zip(after, services, strict=True)
     changed = [pair for pair in pairs if factors.get(pair[0].service, 1) != pair[0].check_interval_factor]
     if len(changed) > MAX_SINGLE_SERVICES:
         intervals_s = [service.check.interval_s * backend.check_interval_factor for backend, service in changed]
@@ -228,7 +230,7 @@ def log_check_intervals(before: Sequence[Backend], after: Sequence[Backend], set
             names=[backend.service for backend, _ in changed[:MAX_SINGLE_SERVICES]],
             shortest_s=min(intervals_s),
             longest_s=max(intervals_s),
-            max_checks_per_s=settings.proxy.max_checks_per_s,
+            max_checks_per_s=max_checks_per_s,
         )
         return
     for backend, service in changed:
@@ -238,7 +240,7 @@ def log_check_intervals(before: Sequence[Backend], after: Sequence[Backend], set
             interval_s=service.check.interval_s * backend.check_interval_factor,
             was_s=service.check.interval_s * factors.get(backend.service, 1),
             servers=len(backend.servers),
-            max_checks_per_s=settings.proxy.max_checks_per_s,
+            max_checks_per_s=max_checks_per_s,
         )
 
 

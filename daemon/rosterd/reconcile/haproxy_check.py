@@ -46,10 +46,10 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
 
     The usual check before a reload reports all other mistakes.
     """
-    settings = revision.settings
+    settings, revision = revision.settings, revision.with_samples()
 
     async def refusal(servers: tuple[Server, ...]) -> str:
-        text = (await renderer.desired(revision, in_each_service(settings.services, servers))).text
+        text = (await renderer.desired(revision, in_each_service(revision.services, servers))).text
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:

@@ -15,8 +15,8 @@ from rosterd.proxy.own_check import OwnCheck
 from rosterd.proxy.runtime_api.actions import health_line
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.state import Membership
+from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
-from rosterd.settings.servers import static_name
 from rosterd.weights.overdue import Overdue, Poll, overdue_after
 
 MAX_SECOND_CHECKS: Final = 100

@@ -45,7 +45,7 @@ from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
-from rosterd.settings.canaries import stand_ins
+from rosterd.services.canaries import stand_ins
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.trace import Word
@@ -567,7 +567,8 @@ class Reconciler:
 
     def report(self) -> Report:
         agent, haproxy, decider, deployer = self.agent, self.haproxy, self.decider, self.deployer
-        settings = self.rollout.last_good_or_candidate.settings
+        revision = self.rollout.last_good_or_candidate
+        settings = revision.settings
         return Report(
             version=__version__,
             pid=os.getpid(),
@@ -600,7 +601,8 @@ class Reconciler:
             config_file_pending=deployer.is_write_pending,
             departed=self.planner.transitions.departed,
             penalties=self.membership.penalties,
-            services=settings.services,
+            services=revision.table.services,
+            service_table=revision.table,
             http_bind=settings.client_binds,
             tls=settings.tls,
             unrouted=settings.proxy.unrouted,

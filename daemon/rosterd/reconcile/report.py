@@ -13,9 +13,10 @@ from rosterd.model.fingerprint import Generation
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
+from rosterd.services.canaries import stand_ins
+from rosterd.services.routes import Unrouted
+from rosterd.services.table import ServiceTable
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
-from rosterd.settings.canaries import stand_ins
-from rosterd.settings.sections import Unrouted
 from rosterd.weights.effective import Weights
 
 
@@ -87,6 +88,8 @@ class Report:
     last_reload: LastReload | None
     tls: TlsSettings = field(default_factory=TlsSettings)
     unrouted: Unrouted = None
+    service_table: ServiceTable = field(default_factory=ServiceTable)
+    """Where `services` come from, with the errors of their sources."""
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

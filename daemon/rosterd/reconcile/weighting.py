@@ -58,7 +58,7 @@ class Weighting:
         clock: Callable[[], float],
     ) -> None:
         def services() -> tuple[ServiceSettings, ...]:
-            return rollout.last_good_or_candidate.settings.services
+            return rollout.last_good_or_candidate.table.services
 
         self.weights: Mapping[str, Weights] = {}
         """The result for each service that uses zones, panic mode, slow start or ejection."""
@@ -107,7 +107,7 @@ class Weighting:
     def _facts(self, outcome: Outcome) -> Iterator[Facts]:
         running, snapshot = self._haproxy.running, self._agent.snapshot
         tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
-        for service, backend in zip(outcome.revision.settings.services, outcome.desired.backends, strict=True):
+        for service, backend in zip(outcome.revision.table.services, outcome.desired.backends, strict=True):
             if not service.is_adjusted:
                 continue
             last = self.weights.get(service.name)

@@ -32,13 +32,13 @@ from rosterd.members.validation import (
 )
 from rosterd.model import Address, AdminState
 from rosterd.recording.frames import Frame, Json
+from rosterd.services.keys import PUBLIC, marked
+from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings, ServiceSettings
-from rosterd.settings.servers import static_name
-from rosterd.settings.values import STORED
+from rosterd.values import STORED
 from rosterd_node.tags import NUMBER
 
-HARMLESS_OF_SERVICE: Final = frozenset({"port", "weight", "min_servers", "max_servers", "sticky", "canary_percent"})
-"""Numbers and choices that decide which members serve. No free text belongs here."""
+HARMLESS_OF_SERVICE: Final = marked(ServiceSettings, PUBLIC)
 
 _HARMLESS_OF_POLICY: Final = (bool, int, float)
 """Types of values: nearly every key of the policy decides."""

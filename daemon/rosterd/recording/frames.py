@@ -20,8 +20,9 @@ from rosterd.model.layered import changed_keys
 from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBackend
 from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.services.table import ServiceTable
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
-from rosterd.settings.values import STORED
+from rosterd.values import STORED
 
 Json: TypeAlias = Any
 State: TypeAlias = dict[str, dict[str, Json]]
@@ -177,10 +178,11 @@ _LATER_POLICY = ("stable_addresses",)
 """Keys that 0.2.0 refuses. They are left out at their defaults, so that it reads the recording after a rollback."""
 
 
-def json_of(settings: Settings) -> Mapping[str, Json]:
-    """Return the settings that decide which members serve, as JSON."""
+def json_of(settings: Settings, table: ServiceTable | None = None) -> Mapping[str, Json]:
+    """Return the settings that decide which members serve, as JSON, with the services of `table` if there is one."""
+    table = table or ServiceTable.of(settings.services)
     # A value that was not given may be refused when it is: the check of an HTTP service has no `send`.
-    services = [service.model_dump(mode="json", exclude_unset=True) for service in settings.services]
+    services = [service.model_dump(mode="json", exclude_unset=True) for service in table.services]
     unused = {key for key in _LATER_POLICY if getattr(settings.policy, key) == PolicySettings.model_fields[key].default}
     return {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
 

@@ -23,7 +23,7 @@ from rosterd import __version__
 from rosterd.errors import RecordingError
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.recording.frames import Frame, FrameEncoder, Json, State, TimedDecision, advanced, json_of, whole
-from rosterd.settings import Settings
+from rosterd.services.table import ServiceTable
 from rosterd.system.files import MIB, parse_json, read_lines
 
 log = structlog.get_logger(__name__)
@@ -269,15 +269,15 @@ class FlightRecorder:
         self._flush = threading.Event()
         self._is_stopped = False
         self._last: Outcome | None = None
-        self._settings: tuple[Settings | None, Mapping[str, Json]] = None, {}
+        self._settings: tuple[ServiceTable | None, Mapping[str, Json]] = None, {}
 
     def note(self, outcome: Outcome, now: float) -> None:
         """Queue the current decision; `now` is when it was made, in monotonic seconds."""
         if outcome is self._last:
             return
         self._last = outcome
-        if outcome.revision.settings is not self._settings[0]:
-            self._settings = outcome.revision.settings, json_of(outcome.revision.settings)
+        if outcome.revision.table is not self._settings[0]:  # each revision has a table of its own
+            self._settings = outcome.revision.table, json_of(outcome.revision.settings, outcome.revision.table)
         time = self._clock().isoformat(timespec="milliseconds")
         self._waiting.append(TimedDecision(outcome, self._settings[1], now, time))
         self._pending.set()

@@ -5,11 +5,12 @@
 - Unknown keys are rejected. Durations are seconds, and their names say so.
 - A relative path is relative to the daemon's working directory.
 
-`values` has the value types; `sections`, `services` and `servers` the keys; `routes` the routing table; `schema`
-the whole and what depends on several keys; `load` reads them; `wording` has the errors, and `doubts` the warnings.
+`sections` has the keys, apart from those of services, which `rosterd.services` has; `schema` has the whole and what
+depends on several keys; `load` reads them, and `wording` has the errors.
 """
 
-from rosterd.settings.doubts import doubtful_values
+from rosterd.services.doubts import doubtful_values
+from rosterd.services.spec import CheckSettings, ServiceSettings
 from rosterd.settings.load import ignored_variables, load, load_admin, old_names, with_assignment
 from rosterd.settings.schema import (
     NEEDS_RESTART,
@@ -30,8 +31,7 @@ from rosterd.settings.sections import (
     SerfSettings,
     TlsSettings,
 )
-from rosterd.settings.services import CheckSettings, ServiceSettings
-from rosterd.settings.values import WILDCARD, bind_endpoints, split_host_port
+from rosterd.values import WILDCARD, bind_endpoints, split_host_port
 
 __all__ = [
     "NEEDS_RESTART",

@@ -17,12 +17,12 @@ from pydantic import BaseModel, ValidationError
 from rosterd import compat
 from rosterd.errors import SettingsError
 from rosterd.paths import ENV_PREFIX, SETTINGS_VARIABLE
+from rosterd.services.spec import ServiceSettings
 from rosterd.settings.schema import Settings
 from rosterd.settings.sections import AdminSettings, PolicySettings
-from rosterd.settings.services import ServiceSettings
-from rosterd.settings.values import STORED
 from rosterd.settings.wording import reason_of
 from rosterd.system.files import MAX_SETTINGS_BYTES, not_utf8, parse_json, parse_toml, read_text
+from rosterd.values import STORED
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
@@ -212,8 +212,19 @@ def overridden(content: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict
     merged = dict(content)
     for section, given in overrides.items():
         before = merged.get(section)
-        merged[section] = before | given if isinstance(before, dict) and isinstance(given, dict) else given
+        if section == "declared" and isinstance(before, list) and isinstance(given, dict):
+            merged[section] = _with_block(before, given)
+        else:
+            merged[section] = before | given if isinstance(before, dict) and isinstance(given, dict) else given
     return merged
+
+
+def _with_block(blocks: list[Any], given: dict[str, Any]) -> list[Any]:
+    """Add the block that variables give, or override the one with its `hosts`: the others have rules to keep."""
+    hosts = [each.get("hosts") if isinstance(each, dict) else None for each in blocks]
+    if given.get("hosts") is None or given["hosts"] not in hosts:
+        return [*blocks, given]
+    return [each | given if its == given["hosts"] else each for each, its in zip(blocks, hosts, strict=True)]
 
 
 def variable_of(key: str) -> str:
@@ -231,7 +242,8 @@ def _value_of(section: str, key: str, text: str) -> object:
     if section == "services" and key:
         raise ValueError("""services have one variable for all: write ROSTERD_SERVICES='[{"name": "app"}]'""")
     if not key:
-        return _json(text, '[{"name": "app"}]' if section == "services" else '{"key": "value"}')
+        examples = {"services": '[{"name": "app"}]', "declared": '[{"hosts": ["*"]}]'}
+        return _json(text, examples.get(section, '{"key": "value"}'))
     if model is None or key not in model.model_fields or not _is_list(model.model_fields[key].annotation):
         return text
     if _JSON_LIST.match(text):

@@ -9,8 +9,18 @@ from typing import Annotated, Final, Self
 from pydantic import BaseModel, model_validator
 
 from rosterd.model import Endpoint
-from rosterd.settings.canaries import InheritsTlsNames, with_main_host
-from rosterd.settings.routes import route_problems
+from rosterd.services.blocks import Blocks, DeclaredService
+from rosterd.services.canaries import InheritsTlsNames, with_main_host
+from rosterd.services.routes import route_problems
+from rosterd.services.servers import GRPC_CHECK_PATH
+from rosterd.services.spec import (
+    LIVENESS_STATUS,
+    OVERDUE_S,
+    PATH_STATUS,
+    SHARE_SETTINGS,
+    CheckSettings,
+    ServiceSettings,
+)
 from rosterd.settings.sections import (
     AdminSettings,
     LogSettings,
@@ -20,16 +30,7 @@ from rosterd.settings.sections import (
     SerfSettings,
     TlsSettings,
 )
-from rosterd.settings.servers import GRPC_CHECK_PATH
-from rosterd.settings.services import (
-    LIVENESS_STATUS,
-    OVERDUE_S,
-    PATH_STATUS,
-    SHARE_SETTINGS,
-    CheckSettings,
-    ServiceSettings,
-)
-from rosterd.settings.values import FewServices, Section, bind_endpoints
+from rosterd.values import FewServices, Section, bind_endpoints
 
 
 class Settings(Section):
@@ -43,6 +44,21 @@ class Settings(Section):
     admin: AdminSettings = AdminSettings()
     log: LogSettings = LogSettings()
     services: Annotated[tuple[ServiceSettings, ...], InheritsTlsNames, FewServices] = (ServiceSettings(name="nodes"),)
+    declared: Blocks = ()
+
+    @property
+    def samples(self) -> tuple[DeclaredService, ...]:
+        """A service for each block of `declared`."""
+        return tuple(block.sample(number) for number, block in enumerate(self.declared))
+
+    @property
+    def trial_services(self) -> tuple[ServiceSettings, ...]:
+        """The services with which settings and template are tried, so that no declaration has to be."""
+        return (*self.services, *self.samples)
+
+    @property
+    def serves_http(self) -> bool:
+        return bool(self.declared) or any(service.mode == "http" for service in self.services)
 
     @property
     def client_binds(self) -> str:
@@ -63,22 +79,33 @@ class Settings(Section):
         for number, service in enumerate(self.services):
             yield f"services[{number}].bind", service.bind or ""
 
+    @model_validator(mode="before")
+    @classmethod
+    def _need_no_service_beside_blocks(cls, given: object) -> object:
+        return {"services": (), **given} if isinstance(given, Mapping) and given.get("declared") else given
+
     @model_validator(mode="after")
     def _check(self) -> Self:
         between = (f"services: {problem}" for problem in self._problems_between_services())
-        if problems := (*between, *route_problems(self.services), *self._shared_ports()):
+        if problems := (*between, *route_problems(self.services), *self._problems_of_blocks(), *self._shared_ports()):
             raise ValueError("; ".join(problems))
         return self
 
+    def _problems_of_blocks(self) -> Iterator[str]:
+        if twice := _repeated(host for block in self.declared for host in set(block.hosts)):
+            yield f"declared: {', '.join(twice)} is in two blocks: remove it from one"
+        if self.declared and self.reload.on_text == "warn":
+            yield 'declared: a new service needs a reload, which reload.on_text = "warn" forbids: remove that key'
+
     def _problems_between_services(self) -> Iterator[str]:
-        if not self.services:
-            yield "there is none: add a section [[services]], or leave the key out"
-        if twice := _repeated(service.name for service in self.services):
+        if not (services := self.trial_services):
+            yield "there is none: add a section [[services]] or [[declared]], or leave the key out"
+        if twice := _repeated(service.name for service in services):
             yield f"the name {', '.join(twice)} is given twice: rename one"
-        for each in (each for each in self.services if each.wait_for_server_s):
+        for each in (each for each in services if each.wait_for_server_s):
             if (self.proxy.retries if each.retries is None else each.retries) == 0:
                 yield f"{each.name} has wait_for_server_s, which needs a retry when a server stops: raise retries"
-        for each in self.services:
+        for each in services:
             tls = each.server_tls
             if (
                 tls
@@ -87,7 +114,7 @@ class Settings(Section):
                 and not (tls.ca_file or with_main_host(each, self.services).hosts)
             ):
                 yield f'{each.name} has sni = "host", so clients would choose the name to verify: set hosts, or ca_file'
-        if self.proxy.apply_mode == "reload" and (live := [each.name for each in self.services if each.is_adjusted]):
+        if self.proxy.apply_mode == "reload" and (live := [each.name for each in services if each.is_adjusted]):
             yield f"{', '.join(live)} has {SHARE_SETTINGS}: they need proxy.apply_mode to be runtime"
 
     def _shared_ports(self) -> Iterator[str]:

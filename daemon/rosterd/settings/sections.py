@@ -20,7 +20,9 @@ from rosterd.paths import (
     TLS_SUFFIX,
     UNIX_PREFIX,
 )
-from rosterd.settings.values import (
+from rosterd.services.routes import Unrouted
+from rosterd.system.files import read_text
+from rosterd.values import (
     Bind,
     Chroot,
     Countable,
@@ -41,7 +43,6 @@ from rosterd.settings.values import (
     Word,
     split_host_port,
 )
-from rosterd.system.files import read_text
 
 
 class SerfSettings(Section):
@@ -194,8 +195,6 @@ class PolicySettings(Section):
             raise ValueError(f"max_hold_s ({self.max_hold_s:g}) is less than hold_s ({self.hold_s:g}): raise it")
         return self
 
-
-Unrouted = Literal["not_found", "first_service"] | None
 
 KEEP_ALIVE_BEHIND_PROXY_S = 75.0
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Server
-from rosterd.policy.check_interval import paced
+from rosterd.policy import check_interval
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings, Settings
 
 NUMBERS = st.integers(0, 3000)
@@ -26,6 +26,10 @@ def settings(max_checks_per_s: int = 250, **interval_s: float) -> Settings:
         for name, each in interval_s.items()
     )
     return Settings(proxy=ProxySettings(max_checks_per_s=max_checks_per_s), services=services)
+
+
+def paced(backends, settings, tracking, before):
+    return check_interval.paced(backends, settings.services, settings.proxy.max_checks_per_s, tracking, before)
 
 
 def backends(**servers: int) -> tuple[Backend, ...]:

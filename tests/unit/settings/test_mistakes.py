@@ -88,7 +88,10 @@ class TestMistakes:
                 "[proxy]\nruntime_socket = 'haproxy.sock'",
                 "proxy.runtime_socket: is not absolute, and HAProxy would take it for a host name: begin it with /",
             ),
-            ("services = []", "services: there is none: add a section [[services]], or leave the key out"),
+            (
+                "services = []",
+                "services: there is none: add a section [[services]] or [[declared]], or leave the key out",
+            ),
             ("[[services]]\nname = 'stats'", "services[0].name: stats is the name of a frontend: choose another one"),
             (
                 "[[services]]\nname = 'traffic'",

@@ -13,7 +13,8 @@ from rosterd.settings import doubtful_values, load, load_admin
 from rosterd.settings.load import variable_of
 from tests.support.settings_files import Set, Write, all_keys, messages_of, problems_of
 
-KEYS = {".".join(path): types for path, types in all_keys()}
+OF_BLOCK = {(), ("hosts",), ("max_services",)}  # its other keys are those of a service
+KEYS = {".".join(path): types for path, types in all_keys() if path[0] != "declared" or path[1:] in OF_BLOCK}
 ODD_VALUES = (
     *("true", "-1", "1.2", "1e99", "nan", "2020-01-01", '""', '"x"', '"1,5"', f'"{"a" * 300}"', f'"{"9" * 5000}"'),
     *('"a\\u0000"', "[1]", '[""]', "[{}]", "{a = 1}", '{"a b" = "c"}'),
@@ -23,6 +24,8 @@ OF_PYDANTIC = re.compile(r"should |Input |Unable to |Field required|<class|\[key
 
 def line(key: str, value: str) -> str:
     section, _, rest = key.partition(".")
+    if section == "declared" and rest:
+        return f"[[declared]]\n{rest} = {value}\n" + ("" if rest == "hosts" else "hosts = ['*']")
     if section != "services" or not rest:
         return f"{key} = {value}"
     return f"[[services]]\n{rest} = {value}\n" + ("" if rest == "name" else "name = 'a'")

@@ -25,20 +25,24 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from rosterd.model import HostChange
 from rosterd.model.plan import CHECK_HOST
+from rosterd.services.routes import DEFAULT, Fences, Route, routes_of
 from rosterd.settings import WILDCARD, ServiceSettings
-from rosterd.settings.routes import DEFAULT, Route, routes_of
 
 _HEADING = "# Host names and their services, which HAProxy reads from the map beside this file.\n"
 _MARK = "#@ "
 _LINE = re.compile(rf"(?m)^{_MARK}(\S+ \S+)$")
 _USES = "USES."
 
+NO_ROUTE = "rosterd:no-route"
+"""The backend of the shipped template that responds with 404."""
 
-def with_hosts(text: str, path: str, services: Sequence[ServiceSettings]) -> str:
+
+def with_hosts(text: str, path: str, services: Sequence[ServiceSettings], fences: Fences | None = None) -> str:
     """Append the entries that the configuration looks up; `services` have their effective values."""
     if path not in text:
         return text
     routes = [(route, each.name) for each in services for route in routes_of(each) if route != DEFAULT]
+    routes += ((route, owner or NO_ROUTE) for route, owner in (fences or {}).items())
     entries: list[tuple[str, str]] = []
     if CHECK_HOST in text:
         hosts = ((each.name, each.check.host) for each in services)

@@ -29,7 +29,7 @@ from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
 from rosterd.proxy.config_text.parser import lines_with_options
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
-from rosterd.settings.servers import static_host
+from rosterd.services.servers import static_host
 
 INIT_ADDR = "ROSTERD_INIT_ADDR"
 """The environment variable in the `init-addr` of static servers. Only `haproxy -c` gets it."""

@@ -6,8 +6,7 @@ from dataclasses import dataclass, fields, replace
 from operator import attrgetter
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.template_types import Variables
-from rosterd.config.template_variables import variables
+from rosterd.config.template_types import ProxyView, Variables
 from rosterd.members.table import Table
 from rosterd.model import Desired
 from rosterd.model.layered import changed_keys
@@ -40,12 +39,9 @@ class Outcome:
 
         Reloading to it and back makes HAProxy recreate a socket whose file was deleted.
         """
-        settings = self.revision.settings
-        proxy = settings.proxy
-        path = proxy.runtime_socket
-        moved = proxy.model_copy(update={"runtime_socket": path.with_name(f"{path.name}.aside")})
-        backends, balancers = self.desired.backends, self.revision.balancers
-        return variables(self.desired.structure, moved, settings.services, backends, balancers, settings.tls)
+        usual, path = self.revision.variables(self.desired.backends), self.revision.settings.proxy.runtime_socket
+        moved = ProxyView(**{**vars(usual.proxy), "runtime_socket": path.with_name(f"{path.name}.aside")})
+        return replace(usual, structure=self.desired.structure, proxy=moved)
 
     def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
         """Decide incrementally; None if a full decision is needed."""
@@ -59,7 +55,7 @@ class Outcome:
             return False
         if not self._is_unaffected_by(view.served) and view.served != self.view.served:  # the first costs less
             return False
-        if not self._has_same_relevant_checks(view):
+        if self.revision.table is not revision.table or not self._has_same_relevant_checks(view):
             return False
         return (self.table, self.revision, _rest_of(self.view)) == (table, revision, _rest_of(view))
 
@@ -102,10 +98,9 @@ def next_decision(
     table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
 ) -> tuple[Decision, Desired | None]:
     """Return the decision, and the last desired state if that still fits; otherwise it has to be rendered."""
-    settings = revision.settings
-    last = last if last is not None and last.revision == revision else None
+    last = last if last is not None and last.revision == revision and last.revision.table is revision.table else None
     following = last.decision_after(table, view, now) if last is not None else None
-    decision = following or decide(table, settings.services, view, settings.policy, now)
+    decision = following or decide(table, revision.table.services, view, revision.settings.policy, now)
     if last is None or last.revision.balancers != revision.balancers or last.decision.backends != decision.backends:
         return decision, None
     return decision, last.desired

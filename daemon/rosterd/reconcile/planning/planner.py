@@ -55,7 +55,7 @@ from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings, Settings
 
 CHECK_LATE_S = 0.005
 """How long after `health_check_spread_s` a first check that has not begun counts as skipped.
@@ -83,6 +83,7 @@ class PlannerInput:
     on_trial: bool = False
     reload_anyway: str = ""
     left: frozenset[Reason] = field(default_factory=frozenset)
+    services: tuple[ServiceSettings, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,7 @@ def _plan(
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
         context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
-        context = replace(context, cookies={each.name for each in inputs.settings.services if each.sticky == "cookie"})
+        context = replace(context, cookies={each.name for each in inputs.services if each.sticky == "cookie"})
         plan = compare(desired, running, context, reasons)
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
@@ -421,6 +422,7 @@ class Planner:
             desired=outcome.desired,
             running=worker.running,
             settings=outcome.revision.settings,
+            services=outcome.revision.services,
             text=self._text,
             seen=PlanningContext(
                 now,

@@ -229,7 +229,7 @@ def test_new_check_intervals_of_many_services_are_one_event() -> None:
     services = tuple(ServiceSettings(name=f"s{number}", hosts=(f"s{number}.example.org",)) for number in range(12))
     slower = [Backend(each.name, (), 2) for each in services]
     with capture_logs() as logs:
-        log_check_intervals((), slower, Settings(services=services))
-        log_check_intervals(slower[:-1], slower, Settings(services=services))
+        log_check_intervals((), slower, Settings(services=services).services, 250)
+        log_check_intervals(slower[:-1], slower, Settings(services=services).services, 250)
     assert [line["event"] for line in logs] == ["services.check_intervals_changed", "service.check_interval_changed"]
     assert (logs[0]["services_total"], logs[0]["longest_s"], logs[1]["service"]) == (12, 4.0, "s11")

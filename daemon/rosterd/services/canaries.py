@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from pydantic import BeforeValidator
 
-from rosterd.settings.services import ServiceSettings
+from rosterd.services.spec import ServiceSettings
 
 
 def stand_ins(services: Iterable[ServiceSettings]) -> Mapping[str, str]:

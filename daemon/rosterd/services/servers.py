@@ -12,7 +12,8 @@ from typing import Annotated, Final, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 
-from rosterd.settings.values import PathWord, PlainHostName, PositiveSeconds, Section, plain_name, split_host_port
+from rosterd.services.keys import honoured
+from rosterd.values import PathWord, PlainHostName, PositiveSeconds, Section, plain_name, split_host_port
 
 GRPC_CHECK_PATH: Final = "/grpc.health.v1.Health/Check"
 """A gRPC server may reset or ignore a GET, but responds to any call, even one that it does not implement."""
@@ -95,7 +96,7 @@ class ServerTlsSettings(Section):
         description="Name that is sent as SNI, and that the servers' certificates must have. Without it, any "
         "certificate from `ca_file` passes; without both, it is the first name of `hosts` that is no wildcard",
     )
-    sni: Literal["name", "host"] = Field(
+    sni: Annotated[Literal["name", "host"], honoured(".sni")] = Field(
         "name",
         description="Send `name` as SNI; or the host of each request, which the certificate must then have, for "
         "servers with several sites. Health checks always send `name`",

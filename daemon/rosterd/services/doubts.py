@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from rosterd.settings.services import ServiceSettings
+from rosterd.services.spec import ServiceSettings
 
 
 def doubtful_values(services: Iterable[ServiceSettings], grace_s: float = 0.0) -> Iterator[str]:

@@ -6,13 +6,14 @@ first, then the longest path prefix.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import chain, product
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from typing import Literal, NamedTuple, TypeAlias
 
-from rosterd.settings.sections import Unrouted
-from rosterd.settings.services import DOT_SEGMENT, ServiceSettings
-from rosterd.settings.values import WILDCARD
+from rosterd.services.spec import DOT_SEGMENT, ServiceSettings
+from rosterd.values import WILDCARD
+
+Unrouted = Literal["not_found", "first_service"] | None
 
 
 class Route(NamedTuple):
@@ -28,22 +29,24 @@ class Route(NamedTuple):
 
 DEFAULT = Route("", "")
 
+Fences: TypeAlias = Mapping[Route, str | None]
+"""Routes that keep requests from a less specific route, each with the service that gets them instead; None is 404."""
+
 
 def routes_of(service: ServiceSettings) -> list[Route]:
     """Return each host of a service with each of its paths. TCP services and canaries have no routes."""
     if service.mode != "http" or service.canary_of:
         return []
-    pairs = product(service.hosts or ("",), service.paths or ("/",))
-    return [Route(host.lower(), path.rstrip("/")) for host, path in pairs]
+    return [Route(host.lower(), path.rstrip("/")) for host, path in service.route_pairs]
 
 
 def default_service(services: Sequence[ServiceSettings], unrouted: Unrouted) -> ServiceSettings | None:
     """Return the service of requests that match no route; None if they get 404.
 
     It is the service without hosts and paths. Unless `unrouted` forbids it, the first HTTP service stands in for that,
-    if `paths` does not restrict it.
+    if `paths` does not restrict it. A declared service never is the default.
     """
-    routed = [each for each in services if each.mode == "http" and not each.canary_of]
+    routed = [each for each in services if each.mode == "http" and not each.canary_of and each.source == "settings"]
     unrestricted = (each for each in routed if not each.hosts and each.takes_all_paths)
     stand_ins = () if unrouted == "not_found" else (each for each in routed[:1] if each.takes_all_paths)
     return next(chain(unrestricted, stand_ins), None)
@@ -59,18 +62,33 @@ def unintended_default(services: Sequence[ServiceSettings], unrouted: Unrouted) 
         )
 
 
-def matching_routes(
-    services: Sequence[ServiceSettings], unrouted: Unrouted, host: str, path: str
-) -> list[tuple[Route, ServiceSettings]]:
-    """Return all routes that match a request, the one that wins first. `host` has no port, `path` no query."""
-    labels = host.rstrip(".").lower().split(".")
-    hosts = [".".join(labels), *(WILDCARD + ".".join(labels[begin:]) for begin in range(1, len(labels))), ""]
-    path = "/" if DOT_SEGMENT.search(path) else f"{path}/"
-    owners = {route: each for each in services for route in routes_of(each)}
-    if default := default_service(services, unrouted):
-        owners[DEFAULT] = default
-    found = (route for route in owners if route.host in hosts and path.startswith(f"{route.path}/"))
-    return [(route, owners[route]) for route in sorted(found, key=lambda at: (hosts.index(at.host), -len(at.path)))]
+def enclosing_hosts(host: str) -> list[str]:
+    """Return a name or wildcard and all that match whatever it does, the most specific first; the last is empty."""
+    labels = host.lower().rstrip(".").split(".")
+    wildcards = (WILDCARD + ".".join(labels[begin:]) for begin in range(1, len(labels)))
+    return list(dict.fromkeys((".".join(labels), *wildcards, "")))
+
+
+class Router:
+    """The routes of a table of services."""
+
+    def __init__(self, services: Sequence[ServiceSettings], unrouted: Unrouted, fences: Fences | None = None) -> None:
+        owners: dict[Route, str | None] = {route: each.name for each in services for route in routes_of(each)}
+        if default := default_service(services, unrouted):
+            owners[DEFAULT] = default.name
+        self.by_host: dict[str, dict[str, str | None]] = {}
+        for (host, path), owner in {**(fences or {}), **owners}.items():
+            self.by_host.setdefault(host, {})[path] = owner
+
+    def matching(self, host: str, path: str) -> list[tuple[Route, str | None]]:
+        """Return the routes that match a request, each with its service or None for 404. The first one wins."""
+        path = "/" if DOT_SEGMENT.search(path) else f"{path}/"
+        return [
+            (Route(each, prefix), self.by_host[each][prefix])
+            for each in enclosing_hosts(host)
+            for prefix in sorted(self.by_host.get(each, ()), key=len, reverse=True)
+            if path.startswith(f"{prefix}/")
+        ]
 
 
 def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:

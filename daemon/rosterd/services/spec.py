@@ -1,14 +1,16 @@
-"""The section `services`: each service, its health check, and how its traffic is shared."""
+"""The keys of a service, each declared once: its type, its description, and the marks of `keys`."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Annotated, Literal
+from collections.abc import Mapping, Sequence
+from itertools import product
+from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
-from rosterd.settings.servers import (
+from rosterd.services.keys import HONOURED, PUBLIC, READABLE, SINGULAR, honoured
+from rosterd.services.servers import (
     ServerProtocol,
     ServerTimeout,
     ServerTls,
@@ -17,7 +19,7 @@ from rosterd.settings.servers import (
     StickyName,
     TunnelTimeout,
 )
-from rosterd.settings.values import (
+from rosterd.values import (
     Bind,
     Countable,
     HostName,
@@ -262,7 +264,7 @@ PathPrefix = Annotated[str, Field(max_length=255), unless_stored(_one_literal_pr
 class CheckSettings(Section):
     """The health check of a service's servers: an HTTP request; or a TCP connection, with optional text to exchange."""
 
-    type: Literal["request", "connect"] = Field(
+    type: Annotated[Literal["request", "connect"], HONOURED] = Field(
         "request",
         description="Send a request; or only connect, for an application that has no path that always responds. Only "
         "with mode http",
@@ -273,17 +275,19 @@ class CheckSettings(Section):
         description="Path of the request; only with mode http. Without it, the check requests / and only asks whether "
         "the application is alive",
     )
-    host: Annotated[str, AfterValidator(_check_host)] | None = Field(
+    host: Annotated[Annotated[str, AfterValidator(_check_host)] | None, HONOURED] = Field(
         None,
         description="Host header of the request; only with mode http. The default is the first name of `hosts`. "
         "Without any, a check with a `path` is HTTP/1.0 without the header, and one without sends localhost",
     )
-    status: Annotated[str, BeforeValidator(_status_list), Field(max_length=200)] | None = Field(
+    status: Annotated[Annotated[str, BeforeValidator(_status_list), Field(max_length=200)] | None, HONOURED] = Field(
         None,
         description=f"Statuses that pass, such as 200-299,401; only with mode http. The default is {PATH_STATUS} with "
         f"a `path`, and {LIVENESS_STATUS} without",
     )
-    port: Port | None = Field(None, description="Port to check; the default is the port that gets the traffic")
+    port: Annotated[Port | None, HONOURED] = Field(
+        None, description="Port to check; the default is the port that gets the traffic"
+    )
     send: str = Field(
         "",
         max_length=MAX_CHECK_TEXT,
@@ -321,24 +325,29 @@ _FOREIGN_TO_CANARY = ("hosts", "paths", "wait_for_server_s", "panic_ratio")
 """With the last two, HAProxy counts a server as usable although none is healthy."""
 
 
+SourceName = Literal["settings", "declared"]
+
+
 class ServiceSettings(Section):
     """One service: which members serve, and how. Its name is that of the HAProxy backend."""
 
+    source: ClassVar[SourceName] = "settings"
+
     # The order matters: a validator sees only the keys above its own.
-    name: Annotated[str, AfterValidator(plain_name)] = Field(
+    name: Annotated[str, AfterValidator(plain_name), READABLE, SINGULAR] = Field(
         description="Name of the backend: up to 64 letters, digits, `.`, `_` and `-`"
     )
-    mode: Literal["http", "tcp"] = Field(
+    mode: Annotated[Literal["http", "tcp"], READABLE, SINGULAR] = Field(
         "http", description="Protocol: HTTP, on the port that all HTTP services share; or any other protocol over TCP"
     )
-    bind: Bind | None = Field(
+    bind: Annotated[Bind | None, READABLE, SINGULAR] = Field(
         None,
         validate_default=True,
         description="Addresses that accept the clients of a TCP service, [address]:port, separated by commas; "
         "required with mode tcp",
     )
-    static_servers: StaticServers = ()
-    match: Mapping[_MatchText, _MatchText] = Field(
+    static_servers: Annotated[StaticServers, HONOURED, SINGULAR] = ()
+    match: Annotated[Mapping[_MatchText, _MatchText], SINGULAR] = Field(
         {"role": "backend"}, description="Tags that a member must have to serve, each with one exact value"
     )
     prefer: Preference = None
@@ -355,51 +364,51 @@ class ServiceSettings(Section):
         '{ zone = "[a-z0-9-]{1,16}" } for `server.tags.zone`. A member with another value is quarantined; without the '
         "tag, the value is empty",
     )
-    hosts: tuple[HostName, ...] = Field(
+    hosts: Annotated[tuple[HostName, ...], READABLE] = Field(
         (),
         description="Host names of an HTTP service. `*.example.org` matches every name with that end; a full name "
         "takes precedence over wildcards, and a longer wildcard over a shorter one. Requests that match no route go to "
         "the service without `hosts` and `paths`; without one, `proxy.unrouted` decides",
     )
-    paths: tuple[PathPrefix, ...] = Field(
+    paths: Annotated[tuple[PathPrefix, ...], honoured(".paths"), SINGULAR] = Field(
         (),
         description="Path prefixes of an HTTP service, on each of its `hosts` or else on any host. `/api` matches /api "
         "and /api/v1, but not /apiary. The most specific host decides first, then the longest prefix",
     )
-    strip_path: bool = Field(
+    strip_path: Annotated[bool, honoured(".strip_path"), SINGULAR] = Field(
         False,
         description="Remove the matching prefix of `paths` from each request, and send it in X-Forwarded-Prefix",
     )
-    balance: Annotated[Literal["roundrobin", "leastconn", "first", "random"], HeedsWeights] = Field(
+    balance: Annotated[Literal["roundrobin", "leastconn", "first", "random"], HeedsWeights, READABLE] = Field(
         "roundrobin", description="Load-balancing algorithm; only those that accept servers at run time"
     )
-    sticky: Sticky = None
-    sticky_name: StickyName = None
-    protocol: ServerProtocol = "h1"
-    server_tls: ServerTls = None
-    server_timeout_s: ServerTimeout = None
-    tunnel_timeout_s: TunnelTimeout = None
-    server_maxconn: Annotated[int, Field(ge=1), Countable] | None = Field(
+    sticky: Annotated[Sticky, HONOURED, PUBLIC] = None
+    sticky_name: Annotated[StickyName, HONOURED, SINGULAR] = None
+    protocol: Annotated[ServerProtocol, HONOURED] = "h1"
+    server_tls: Annotated[ServerTls, HONOURED] = None
+    server_timeout_s: Annotated[ServerTimeout, HONOURED] = None
+    tunnel_timeout_s: Annotated[TunnelTimeout, HONOURED] = None
+    server_maxconn: Annotated[Annotated[int, Field(ge=1), Countable] | None, READABLE] = Field(
         None, description="Maximum number of concurrent connections to one server; the rest queue"
     )
-    retry_on: Literal["safe", "all", "none"] | None = Field(
+    retry_on: Annotated[Literal["safe", "all", "none"] | None, HONOURED] = Field(
         None, description="Which requests are retried on another server; the default is `proxy.retry_on`"
     )
-    retries: int | None = Field(
+    retries: Annotated[int | None, HONOURED] = Field(
         None,
         ge=0,
         le=100,
         description="Maximum number of retries of a request. The default is `proxy.retries`; if that is not set, "
         "3 with `wait_for_server_s`",
     )
-    wait_for_server_s: float = Field(
+    wait_for_server_s: Annotated[float, honoured("wait_for_server_s")] = Field(
         0.0,
         ge=0,
         le=3600,
         description="Time that a request waits while the service has no usable server, instead of getting 503; with 0, "
         "`proxy.last_server_grace_s` applies. Only with mode http, and an HAProxy with Lua",
     )
-    max_waiting: int = Field(
+    max_waiting: Annotated[int, READABLE] = Field(
         1_000,
         ge=1,
         le=100_000,
@@ -410,8 +419,8 @@ class ServiceSettings(Section):
         description="Time that the service's requests have to finish after a reload. Set it for long requests, such as "
         "WebSockets and downloads; the default is `proxy.hard_stop_after_s`",
     )
-    check: CheckSettings = CheckSettings()
-    port: int = Field(
+    check: Annotated[CheckSettings, READABLE] = CheckSettings()
+    port: Annotated[int, PUBLIC] = Field(
         3000,
         ge=1,
         le=65535,
@@ -419,13 +428,13 @@ class ServiceSettings(Section):
         "`port` overrides it. If a member matches several services, the tag `port` counts only in the first of them, "
         "and in those with the same value of this key as the first",
     )
-    weight: int = Field(
+    weight: Annotated[int, READABLE, PUBLIC] = Field(
         100,
         ge=0,
         le=256,
         description="Weight of the servers. A member's tag `weight.NAME`, or else its tag `weight`, overrides it",
     )
-    min_servers: int = Field(
+    min_servers: Annotated[int, PUBLIC] = Field(
         1,
         ge=0,
         le=10_000,
@@ -433,7 +442,7 @@ class ServiceSettings(Section):
         "or more, the server of a member that left, or that its tag drains, also keeps its traffic while no other "
         "server answers. The default of a canary is 0",
     )
-    max_servers: int = Field(
+    max_servers: Annotated[int, PUBLIC] = Field(
         1_000,
         ge=1,
         le=20_000,
@@ -441,14 +450,14 @@ class ServiceSettings(Section):
         "status` shows how many members are left out. The limit bounds the load of health checks on HAProxy and the "
         "network, however many members join",
     )
-    canary_of: str | None = Field(
+    canary_of: Annotated[str | None, honoured(".canary_of"), SINGULAR] = Field(
         None,
         min_length=1,
         max_length=64,
         description="Name of the HTTP service of whose requests this one gets `canary_percent`, as long as it has a "
         "healthy server. A canary has no `hosts` or `paths` of its own",
     )
-    canary_percent: float | None = Field(
+    canary_percent: Annotated[float | None, READABLE, PUBLIC, SINGULAR] = Field(
         None,
         ge=0,
         le=100,
@@ -470,6 +479,11 @@ class ServiceSettings(Section):
     @property
     def takes_all_paths(self) -> bool:
         return not self.paths or "/" in self.paths
+
+    @property
+    def route_pairs(self) -> Sequence[tuple[str, str]]:
+        """Each host with each path. An empty host matches every name."""
+        return list(product(self.hosts or ("",), self.paths or ("/",)))
 
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves here."""

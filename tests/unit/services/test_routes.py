@@ -3,8 +3,8 @@
 import pytest
 from pydantic import ValidationError
 
+from rosterd.services.routes import default_service, unintended_default
 from rosterd.settings import ServiceSettings, Settings
-from rosterd.settings.routes import default_service, unintended_default
 
 SHOP = {"name": "shop", "match": {"role": "shop"}}
 CANARY = {"name": "new", "canary_of": "shop", "canary_percent": 5}

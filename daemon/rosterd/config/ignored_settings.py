@@ -1,0 +1,35 @@
+"""Settings that only lines of the template can put into effect, and that a custom template lacks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from rosterd.config.template import Template
+from rosterd.services.keys import Duty, InTemplate, duties, honoured
+from rosterd.services.routes import default_service
+from rosterd.settings import Settings
+
+
+def ignored_settings(template: Template, settings: Settings, duty: Duty = Duty.SHOULD) -> Iterator[str]:
+    """Yield a sentence for each key with this duty that is set, and that the template does not mention."""
+    source = "".join((template.source, *(part.source for part in template.parts)))
+    for key, use in dict(_duties(settings)).items():
+        if use.duty is duty and use.word not in source:
+            yield f"{template.label}: ignores {key}: copy the lines that use it from the shipped template"
+
+
+def _duties(settings: Settings) -> Iterator[tuple[str, InTemplate]]:
+    services, proxy = settings.services, settings.proxy
+    first = next((each for each in services if each.mode == "http"), None)
+    is_first_default = default_service(services, proxy.unrouted) is first
+    for key, is_set, word in (
+        ("proxy.trusted_proxies", proxy.trusted_proxies is not None, "trusted_proxies"),
+        ("proxy.accept_proxy_protocol", proxy.accept_proxy_protocol, "accept_proxy_protocol"),
+        ("proxy.last_server_grace_s", proxy.last_server_grace_s, "last_server_grace_s"),
+        ("that the default service is not the first", not is_first_default, "default_service"),
+        ("that a name of [[declared]] without a service gets 404", settings.declared, "has_declared"),
+    ):
+        if is_set:
+            yield key, honoured(word)
+    for service in settings.trial_services:
+        yield from duties(service)

@@ -1,0 +1,107 @@
+"""The blocks `[[declared]]`: the names that members may claim, and the keys that their services inherit. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Any, ClassVar, Final, Self
+
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    PrivateAttr,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+    model_validator,
+)
+
+from rosterd.services.keys import SINGULAR, marked
+from rosterd.services.routes import Route
+from rosterd.services.spec import ServiceSettings, SourceName
+from rosterd.values import HostName
+
+ANY_HOST: Final = "*"
+
+_OF_BLOCK: Final = ("hosts", "max_services")
+"""The keys that are about the block itself."""
+
+
+def _pattern(value: object, as_host_name: ValidatorFunctionWrapHandler) -> str:
+    return ANY_HOST if value == ANY_HOST else str(as_host_name(value)).lower()
+
+
+def _some(hosts: tuple[str, ...]) -> tuple[str, ...]:
+    if not hosts:
+        raise ValueError('is empty: write the names that members may claim, such as ["*.apps.example.org"] or ["*"]')
+    return hosts
+
+
+class DeclaredService(ServiceSettings):
+    """A service that members have declared. `block` is the number of its block.
+
+    Its `routes` are the union of its members' routes, which is not always each of `hosts` with each of `paths`.
+    """
+
+    source: ClassVar[SourceName] = "declared"
+
+    block: int = Field(exclude=True)
+    routes: tuple[Route, ...] = Field(exclude=True)
+
+    @property
+    def route_pairs(self) -> Sequence[tuple[str, str]]:
+        return self.routes
+
+
+class Block(ServiceSettings):
+    """Lets members declare services with their tags."""
+
+    name: str = "declared"
+    hosts: Annotated[tuple[Annotated[HostName, WrapValidator(_pattern)], ...], AfterValidator(_some)] = Field(
+        description='The names that members may claim: whole names, wildcards such as `*.apps.example.org`, or "*" '
+        "for any name and for `paths` on any host. Of several blocks, the one with the most specific match applies",
+    )
+    max_services: int = Field(
+        200,
+        ge=1,
+        le=10_000,
+        description="Maximum number of services under this block, remembered ones included; each has up to 100 routes",
+    )
+
+    _inherited: Mapping[str, Any] = PrivateAttr(default_factory=dict)
+    """The keys as they were written: some of the validated values are derived from `hosts`."""
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _keep_inherited_keys(cls, given: object, validate: Callable[[object], Self]) -> Self:
+        if not isinstance(given, Mapping):
+            return validate(given)
+        if singular := sorted(given.keys() & marked(ServiceSettings, SINGULAR)):
+            raise ValueError(
+                f"declared services cannot inherit {', '.join(singular)}: leave it out, or write the service under "
+                "[[services]]. Members give their name, paths and strip_path as tags"
+            )
+        block = validate(given)
+        block._inherited = {key: value for key, value in given.items() if key not in _OF_BLOCK}  # noqa: SLF001
+        return block
+
+    def service(self, number: int, role: str, routes: Sequence[Route], options: Mapping[str, Any]) -> DeclaredService:
+        """Return the service of a role. Raises `ValidationError` if its members' `options` do not fit the block."""
+        keys = {**self._inherited, **options, "name": role, "match": {"role": role}, "block": number, "routes": routes}
+        keys["hosts"] = tuple(dict.fromkeys(route.host for route in routes if route.host))
+        has_paths = any(route.path for route in routes)
+        keys["paths"] = tuple(dict.fromkeys(route.path or "/" for route in routes if has_paths))
+        keys["strip_path"] = has_paths and keys.get("strip_path", False)
+        if "check" in options:
+            keys["check"] = {**self._inherited.get("check", {}), "path": options["check"]}
+        return DeclaredService.model_validate(keys)
+
+    def sample(self, number: int) -> DeclaredService:
+        """Return a service that stands for all of this block when a template is tried. No member can have its name."""
+        host = "sample.invalid" if self.hosts[0] == ANY_HOST else self.hosts[0].replace("*", "sample")
+        name = f"declared:{number}"
+        found = self.service(number, "sample", (Route(host, ""),), {})
+        return found.model_copy(update={"name": name, "match": {"role": name}})
+
+
+Blocks = Annotated[tuple[Block, ...], BeforeValidator(lambda given: [given] if isinstance(given, Mapping) else given)]
+"""Variables such as `ROSTERD_DECLARED__HOSTS` give one block, as a table."""

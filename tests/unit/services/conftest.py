@@ -1,0 +1,1 @@
+from tests.unit.settings.conftest import write  # noqa: F401  a fixture
