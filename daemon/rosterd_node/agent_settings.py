@@ -5,6 +5,7 @@
 | `NODE` | the name that people know the node by; tag `node` | required |
 | `NODE_RUN` | the node's run directory: configuration and tags go there | required |
 | `NODE_ADDRESS` | address to bind | every address; Serf advertises the first private one |
+| `SERF_ADVERTISE` | without NODE_ADDRESS, the address to advertise | Serf's choice |
 | `SERF_ROLE` | tag `role`: which service the node serves | required |
 | `SERVICE_PORT` | tag `port`; the agent starts when it is listened on, or after 10 s; makes it drainable | no tag |
 | `SERF_TAGS` | further tags, `key=value,key=value`, as in `zone=a,hosts=a.example.org,b.example.org` | none |
@@ -63,6 +64,7 @@ class AgentSettings:
     rpc_address: str
     rpc_auth: str | None = field(repr=False)
     encrypt_key: str | None = field(repr=False)
+    advertise: str | None = None
     snapshot: Path | None = None
     keyring: Path | None = None
     doubts: tuple[str, ...] = ()
@@ -88,6 +90,7 @@ def read_settings(environ: Mapping[str, str]) -> AgentSettings:
         rpc_address=reader.host_port("SERF_RPC_ADDRESS", "127.0.0.1:7373"),
         rpc_auth=reader.secret("SERF_RPC_AUTH_FILE"),
         encrypt_key=reader.encrypt_key("SERF_ENCRYPT_KEY_FILE"),
+        advertise=reader.address("SERF_ADVERTISE"),
         snapshot=Path(environ["SERF_SNAPSHOT_FILE"]) if environ.get("SERF_SNAPSHOT_FILE") else None,
         keyring=reader.keyring("SERF_KEYRING_FILE"),
         doubts=tuple(reader.doubts),

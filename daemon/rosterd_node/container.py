@@ -15,7 +15,7 @@ Places and keys are named by the environment, as compose/Dockerfile sets it. Rul
 - The kernel drops each signal for which the first process of a container has no handler. So SIGTERM has one from the
   beginning until supervisord sets its own, which it does in the same process: a program that is executed has none.
 - NODE, the name that people know the node by, is the container's host name unless it is given.
-- A container on several networks says by NODE_HOST, its name on one of them, at which address its agent is a member.
+- A container on several networks is a member on the one that leads to SERF_JOIN, or on which it has the name NODE_HOST.
 - The engine hands out addresses anew, so a balancer's stored servers are disabled before HAProxy reads them.
 """
 
@@ -40,7 +40,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
     from types import FrameType
 
 KEY_BYTES = 32
@@ -95,6 +95,8 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
         own["SERF_KEYRING_FILE"] = str(keyring)
     if environ.get("NODE_HOST"):
         own["NODE_ADDRESS"] = address_of(environ["NODE_HOST"])
+    elif not environ.get("SERF_ADVERTISE"):
+        own["SERF_ADVERTISE"] = address_towards(re.findall(r"[^\s,;]+", environ.get("SERF_JOIN", "")))
     return {**environ, **own}
 
 
@@ -118,6 +120,19 @@ def address_of(host: str) -> str:
     """Return the address of a host, with IPv4 preferred; OSError if it does not resolve."""
     found = [str(answer[4][0]) for answer in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
     return min(found, key=lambda address: ":" in address)
+
+
+def address_towards(seeds: Iterable[str]) -> str:
+    """Return this container's IPv4 address on the way to the first seed that has one; empty if none has.
+
+    Serf would take the address of the default route, and the engine chooses that among all networks.
+    """
+    for seed in seeds:
+        with contextlib.suppress(OSError, UnicodeError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trial:
+            trial.connect((seed.partition(":")[0], 1))  # sends nothing
+            if not (address := str(trial.getsockname()[0])).startswith("127."):
+                return address
+    return ""
 
 
 def forget_gone(spool: Path) -> None:

@@ -63,7 +63,7 @@ def parse(tags: Mapping[str, str]) -> Declaration | None:
         role=role,
         hosts=_read(tags, "hosts", partial(_list, _host)) or (),
         paths=_read(tags, "paths", partial(_list, _path)) or (),
-        strip_path=_read(tags, "strip_path", switch),
+        strip_path=_read(tags, "strip_path", _switch),
         check=_read(tags, "check", route_syntax.check_path),
         sticky=_read(tags, "sticky", partial(_choice, ("cookie", "source"), "cookie or source")),
         protocol=_read(tags, "protocol", partial(_choice, ("h1", "h2"), "h1 for HTTP/1.1, or h2 for HTTP/2 and gRPC")),
@@ -112,6 +112,12 @@ def _path(text: str) -> str:
     if len(text) > route_syntax.MAX_PATH_PREFIX:
         raise ValueError(f"{quoted(text)} has more than {route_syntax.MAX_PATH_PREFIX} characters: shorten it")
     return route_syntax.path_prefix(route_syntax.one_literal_prefix(text))
+
+
+def _switch(text: str) -> bool:
+    if (is_on := switch(text)) is None:
+        raise ValueError(f"{quoted(text)} is not a switch: write true or false")
+    return is_on
 
 
 def _choice(allowed: tuple[str, ...], remedy: str, text: str) -> str:

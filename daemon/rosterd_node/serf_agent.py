@@ -49,8 +49,13 @@ _FIXED_BY = {"node": "NODE", "role": "SERF_ROLE", "port": "SERVICE_PORT"}
 # --- 1: the configuration ---------------------------------------------------------------------------------------
 
 
-def agent_config(settings: AgentSettings, suffix: str, join: Sequence[str]) -> dict[str, object]:
-    """Return Serf's configuration for one incarnation. `join` has addresses of other nodes only."""
+def agent_config(
+    settings: AgentSettings, suffix: str, join: Sequence[str], handlers: Sequence[str] = ()
+) -> dict[str, object]:
+    """Return Serf's configuration for one incarnation. `join` has addresses of other nodes only.
+
+    A node with a service has `handlers` beside the one for its state.
+    """
     config: dict[str, object] = {
         "node_name": f"{settings.node}-{suffix}",
         "bind": join_endpoint(settings.address or "0.0.0.0", settings.gossip_port),  # noqa: S104  the documented default
@@ -69,7 +74,9 @@ def agent_config(settings: AgentSettings, suffix: str, join: Sequence[str]) -> d
     if settings.port is not None:
         # It inherits the agent's environment, and finds the RPC and its key by the same variables as this program.
         program = shlex.join([sys.executable, "-I", "-S", state_handler.__file__])
-        config["event_handlers"] = [f"query:{state_handler.QUERY}={program}"]
+        config["event_handlers"] = [f"query:{state_handler.QUERY}={program}", *handlers]
+    if settings.advertise and not settings.address:
+        config["advertise"] = join_endpoint(settings.advertise, settings.gossip_port)
     if settings.snapshot:
         config |= {"snapshot_path": str(settings.snapshot), "rejoin_after_leave": True}
     if settings.rpc_auth:

@@ -22,6 +22,13 @@ LISTS = ("hosts", "paths")
 BALANCER = "balancer"
 """The role of the nodes whose HAProxy serves the others."""
 
+REGISTRAR = "registrar"
+"""The tag of a member that a registrar has started for a labelled container. Its value is OWNER/ENDPOINT."""
+PORT_SOURCE = "registrar.port"
+"""`image` if the tag `port` is not from a label."""
+HEALTH, UNHEALTHY = "registrar.health", "unhealthy"
+"""The tag and its value while the container's HEALTHCHECK fails. It counts as a drain that `ready` does not end."""
+
 KEY = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,69}")
 KEY_RULE = "up to 70 letters, digits, '.', '_' and '-', a letter first"
 
@@ -75,11 +82,13 @@ def plain_name(value: str) -> str:
     return value
 
 
-def switch(value: str) -> bool:
-    """Return the meaning of `true` or `false`, in their usual spellings."""
-    if value.lower() not in _SWITCH:
-        raise TagError(f"{quoted(value)} is not a switch: write true or false")
-    return _SWITCH[value.lower()]
+def switch(value: str) -> bool | None:
+    """Return the meaning of `true` or `false` in their usual spellings; None for another text."""
+    return _SWITCH.get(value.lower())
+
+
+def is_unhealthy(tags: Mapping[str, str]) -> bool:
+    return tags.get(HEALTH) == UNHEALTHY
 
 
 def quoted(text: str) -> str:

@@ -21,7 +21,7 @@ from typing import Final, Protocol
 from rosterd.escaping import SHOWN_LENGTH, printable, shown_name
 from rosterd.model import Address, AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
 from rosterd.model.server import NO_TAGS
-from rosterd_node.tags import VALUE, VALUE_RULE, canonical, expected
+from rosterd_node.tags import VALUE, VALUE_RULE, canonical, expected, is_unhealthy
 
 # --- addresses ---------------------------------------------------------------------------------------------------
 
@@ -152,7 +152,7 @@ def parse_member(record: MemberRecord, rules: TagRules = NO_RULES) -> Member | Q
             role=tags.get("role"),
             port=_number(raw, "port"),
             weight=_number(raw, "weight"),
-            state=_state(raw, "state"),
+            state=_with_health(_state(raw, "state"), tags),
             tags=tags,
             service_tags=_service_tags(raw, _services_in(tags), rules.names),
         )
@@ -274,6 +274,11 @@ def _number(tags: Mapping[bytes, bytes], tag: str) -> int | None:
 def _state(tags: Mapping[bytes, bytes], tag: str) -> AdminState:
     value = _canonical(tags, tag)
     return AdminState.READY if value is None else AdminState(value)
+
+
+def _with_health(state: AdminState, tags: Mapping[str, str]) -> AdminState:
+    """A container that Docker calls unhealthy is drained, so it serves only as the last one."""
+    return AdminState.DRAIN if state is AdminState.READY and is_unhealthy(tags) else state
 
 
 def _canonical(tags: Mapping[bytes, bytes], tag: str) -> str | None:

@@ -1,6 +1,8 @@
 #!/bin/sh
 # The first process of an agent's container, which shares the network namespace of an application's container.
-#
+# Its files come as an archive on standard input.
+tar --extract --touch --directory=/run/node || exit
+
 # Docker removes the namespace's interfaces when the application's container stops. The agent then ends by itself,
 # also while no registrar runs. A second SIGTERM cuts short its attempt to leave.
 (

@@ -254,6 +254,13 @@ class TestAddress:
         assert str(member_of(parse_member(record("a", address))).address) == address
 
 
+@pytest.mark.parametrize(("state", "wanted"), [(b"ready", "drain"), (b"drain", "drain"), (b"maint", "maint")])
+def test_unhealthy_container_is_at_least_drained(state: bytes, wanted: str) -> None:
+    record = with_tag("state", state)
+    member = parse_member(record._replace(tags={**record.tags, b"registrar.health": b"unhealthy"}))
+    assert member.state.value == wanted
+
+
 class TestNumbers:
     """Tags `port` and `weight`."""
 

@@ -1,36 +1,83 @@
-"""The registrar's decisions: which containers it serves, with which tags, and which members have ended."""
+"""The registrar's decisions: which containers it serves, with which tags, and what it reports."""
+
+from dataclasses import replace
 
 import pytest
 
 from rosterd.members.validation import parse_member
-from rosterd.model import Member, MemberRecord
-from rosterd_node.registrar.__main__ import (
-    Container,
-    RegistrarError,
-    departed,
-    is_stop_signal,
-    on_network,
-    read_keyring,
-    states_of,
-    tags_of,
-)
+from rosterd.model import AdminState, MemberRecord
+from rosterd_node.membership import Member
+from rosterd_node.registrar import findings
+from rosterd_node.registrar.__main__ import network_of
+from rosterd_node.registrar.agents import SetupError, read_keyring
+from rosterd_node.registrar.containers import Container, containers_in, exposed_ports, is_stop_signal
+from rosterd_node.registrar.labels import LabelError, tags_of
+from rosterd_node.registrar.members import by_mark, departed, has_outdated_health, states_of
+from rosterd_node.verdicts import Verdict
+
+OWN = {"node": "shop-app-1", "registrar": "me/1"}
 
 
-def container(labels):
-    return Container("id", "shop-app-1", "172.18.0.2", "me/1", labels)
+def container(labels, project="shop", **fields):
+    compose = {"project": project, "service": "app", "container-number": "1", "oneoff": "False"} if project else {}
+    labels = {f"com.docker.compose.{key}": value for key, value in compose.items()} | labels
+    made = Container("id", f"{project}-app-1", labels, networks={"lb": "10.0.0.2"}, address="10.0.0.2", mark="me/1")
+    return replace(made, **fields)
+
+
+def member(tags, status="alive", name="shop-app-1-abc", endpoint="10.0.0.2:7946"):
+    return Member(name, endpoint, status, tags)
+
+
+def listed(name, state="running", status="Up 2 seconds", network="lb"):
+    networks = {network: {"IPAddress": "10.0.0.2", "EndpointID": name * 64}}
+    names = [f"/web/{name}", f"/{name}"]
+    return dict(Id=name, Names=names, Labels=None, State=state, Status=status, NetworkSettings={"Networks": networks})  # noqa: C408
+
+
+# --- labels ---
 
 
 def test_labels_become_tags_that_the_daemon_accepts():
-    labels = {"rosterd.role": "backend", "rosterd.port": "8000", "rosterd.weight.shop": "0", "other.port": "a b"}
-    tags = tags_of(container(labels))
-    assert tags == {"role": "backend", "port": "8000", "weight.shop": "0", "node": "shop-app-1", "registrar": "me/1"}
+    labels = {"rosterd.role": "backend", "rosterd.port": "8000", "rosterd.state": "DRAIN", "other.port": "a b"}
+    tags = tags_of(container(labels | {"rosterd.weight.shop": "0"}))
+    assert tags == {"role": "backend", "port": "8000", "state": "drain", "weight.shop": "0"} | OWN
     raw = {key.encode(): value.encode() for key, value in tags.items()}
     record = MemberRecord(name=b"shop-app-1-abc", address=bytes([172, 18, 0, 2]), port=7946, tags=raw, status=b"alive")
-    assert isinstance(parse_member(record), Member)
+    assert parse_member(record).state is AdminState.DRAIN
 
 
-def test_container_without_labels_has_no_tags():
-    assert tags_of(container({"rosterd-agent": "me/1", "role": "backend"})) == {}
+@pytest.mark.parametrize("route", [{"hosts": "*.a.test, b.test"}, {"paths": "/api"}])
+def test_one_label_is_enough(route):
+    shop = container({f"rosterd.{key}": value for key, value in route.items()})
+    assert tags_of(shop, [80]) == route | {"role": "shop-app", "port": "80", "registrar.port": "image"} | OWN
+    assert not list(findings.of_labels(shop, [80]))
+
+
+def test_role_without_compose_is_the_name_although_compose_has_built_the_image():
+    built = {"com.docker.compose.project": "shop", "com.docker.compose.service": "app", "rosterd.paths": "/a"}
+    assert tags_of(container(built, project="", name="trial"))["role"] == "trial"
+
+
+@pytest.mark.parametrize(
+    ("labels", "exposed", "port"),
+    [({"role": "backend"}, [80], None), ({"paths": "/a"}, [80, 443], None), ({"paths": "/a", "port": "1"}, [80], "1")],
+)
+def test_exposed_port_replaces_no_other_and_is_never_a_guess(labels, exposed, port):
+    assert tags_of(container({f"rosterd.{key}": value for key, value in labels.items()}), exposed).get("port") == port
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {"rosterd-agent": "me/1", "role": "backend"},
+        {"rosterd.enable": "False", "rosterd.hosts": "a.test", "rosterd.port": "http"},
+        {"com.docker.compose.oneoff": "True", "rosterd.role": "backend"},
+    ],
+)
+def test_container_that_is_not_meant_is_ignored(labels):
+    assert tags_of(container(labels)) == {}
+    assert not list(findings.of_labels(container(labels), ()))
 
 
 @pytest.mark.parametrize(
@@ -42,55 +89,123 @@ def test_container_without_labels_has_no_tags():
         ("weight", "257"),
         ("weight", "٣"),
         ("state", "off"),
+        ("enable", "flase"),
         ("role", ""),
         ("zone", "a\nserver x"),
+        ("hosts", "a\nb"),
         ("node", "other"),
         ("registrar", "you/1"),
+        ("registrar.health", "unhealthy"),
         ("", "x"),
         ("a b", "x"),
     ],
 )
 def test_error_for_a_bad_label_names_it(key, value):
-    with pytest.raises(RegistrarError, match=f"label 'rosterd.{key}' "):
+    with pytest.raises(LabelError, match=f"label 'rosterd.{key}' "):
         tags_of(container({"rosterd.role": "backend", f"rosterd.{key}": value}))
 
 
-def test_labels_need_a_role_and_must_fit_into_serfs_tags():
-    with pytest.raises(RegistrarError, match=r"rosterd\.role' is missing"):
-        tags_of(container({"rosterd.port": "8000"}))
-    with pytest.raises(RegistrarError, match="Serf allows 512"):
+def test_tags_must_fit():
+    with pytest.raises(LabelError, match=r"rosterd\.role="):
+        tags_of(container({"rosterd.port": "8000"}, project="x" * 61))
+    with pytest.raises(LabelError, match="Serf allows 512"):
         tags_of(container({f"rosterd.{key}": "x" * 64 for key in ("role", *"abcdef")}))
 
 
-def test_only_containers_with_an_address_on_the_network_count():
-    def listed(name, network, address):
-        networks = {network: {"IPAddress": address, "EndpointID": name * 64}}
-        return {
-            "Id": name,
-            "Names": [f"/web/{name}", f"/{name}"],
-            "Labels": None,
-            "NetworkSettings": {"Networks": networks},
-        }
+@pytest.mark.parametrize(
+    ("label", "value", "event", "words"),
+    [
+        ("rosterd.prot", "80", "label.misspelt", "write rosterd.port"),
+        ("rosterd.host", "a.test", "label.misspelt", "write rosterd.hosts"),
+        ("rosterd.Hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
+        ("rosterd.strip-path", "true", "label.misspelt", "write rosterd.strip_path"),
+        ("rosterd.enabled", "false", "label.misspelt", "write rosterd.enable"),
+        ("rosterd.prot.api", "80", "label.misspelt", "write rosterd.port.api"),
+        ("rostered.hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
+        ("rosterd_hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
+        ("rosterd.sticky", "cookie", "label.unused", "rosterd.hosts"),
+        ("rosterd.zone", "eu", "label.unknown", "match"),
+        ("rosterd.check.path", "/up", "label.unknown", "sets nothing"),
+        ("rosterd.hosts", "a.test:80", "label.invalid", "label rosterd.hosts: 'a.test:80'"),
+    ],
+)
+def test_label_without_its_effect_is_reported(label, value, event, words):
+    (finding,) = findings.of_labels(container({"rosterd.role": "backend", label: value}), [80])
+    assert finding.event == event
+    assert words in finding.reason
 
-    found = on_network(
-        [listed("a", "shop", "10.0.0.2"), listed("b", "blog", "10.0.1.2"), listed("c", "shop", "")], "shop", "me"
-    )
-    assert found == [Container("a", "a", "10.0.0.2", f"me/{'a' * 12}", {})]
+
+def test_port_that_is_not_known_is_reported():
+    (finding,) = findings.of_labels(container({"rosterd.hosts": "a.test"}), [80, 443])
+    assert "80, 443" in finding.reason
+    assert exposed_ports({"Config": {"ExposedPorts": {"53/udp": {}, "80/tcp": {}, "80": {}}}}) == (80,)
 
 
-def test_only_own_members_without_a_container_have_departed():
-    members = [
-        {"name": name, "status": status, "tags": {"registrar": mark} if mark else {}}
-        for name, status, mark in (
-            ("runs", "failed", "me/1"),
-            ("killed", "alive", "me/2"),
-            ("killed-earlier", "failed", "me/3"),
-            ("left", "left", "me/4"),
-            ("other-host", "failed", "you/5"),
-            ("machine", "failed", ""),
-        )
+def test_labels_that_no_balancer_acts_on_are_reported():
+    shop = member({"role": "shop", "hosts": "a.test"})
+    assert not list(findings.of_verdicts(shop, [Verdict(), Verdict(services=1)]))
+    (finding,) = findings.of_verdicts(shop, [Verdict()])
+    assert "[[declared]]" in finding.reason
+
+
+# --- containers and networks ---
+
+
+def test_only_containers_that_run_on_the_network_have_an_address():
+    found = containers_in([listed("a"), listed("b", network="blog"), listed("c", "exited", "Exited (255)")], "lb", "me")
+    assert [(one.name, one.address, one.mark) for one in found] == [
+        ("a", "10.0.0.2", f"me/{'a' * 12}"),
+        ("b", "", ""),
+        ("c", "", ""),
     ]
-    assert departed(members, "me", {"me/1"}) == ["killed", "killed-earlier"]
+
+
+@pytest.mark.parametrize(
+    ("state", "status", "is_fit"),
+    [
+        ("running", "Up 2 seconds", True),
+        ("running", "Up 2 seconds (healthy)", True),
+        ("running", "Up Less than a second (health: starting)", False),
+        ("running", "Up 2 seconds (unhealthy)", False),
+        ("paused", "Up 2 seconds (Paused)", False),
+    ],
+)
+def test_only_a_healthy_container_joins(state, status, is_fit):
+    assert containers_in([listed("a", state, status)], "lb", "me")[0].is_fit is is_fit
+
+
+def test_container_elsewhere_is_reported_unless_another_registrar_has_it():
+    blog = container({"rosterd.hosts": "b.test"}, "blog", networks={"blog_default": "10.0.1.2"})
+    (finding,) = findings.of_networks([blog, container({"rosterd.role": "a"}), container({}, networks={})], "lb")
+    assert (finding.container, "the network lb " in finding.reason) == ("blog-app-1", True)
+    other = container({"org.opencontainers.image.title": "rosterd registrar"}, networks=blog.networks)
+    assert not list(findings.of_networks([blog, other], "lb"))
+
+
+def test_role_of_two_projects_is_reported():
+    shop, blog = (container({"rosterd.role": "backend"}, project) for project in ("shop", "blog"))
+    assert not list(findings.of_projects([shop, shop, container({"rosterd.paths": "/"}, "blog")]))
+    (finding,) = findings.of_projects([shop, blog])
+    assert "blog and shop" in finding.reason
+
+
+def test_member_at_its_address_on_another_network_is_reported():
+    balancer = container({}, networks={"lb": "10.0.0.2", "public": "10.0.9.2"})
+    assert not list(findings.of_addresses([balancer], [member({})], "lb"))
+    (finding,) = findings.of_addresses([balancer], [member({}, "failed", endpoint="10.0.9.2:7946")], "lb")
+    assert "NODE_HOST" in finding.reason
+
+
+def test_registrar_needs_one_network_with_ipv4():
+    def own(**networks):
+        return {"NetworkSettings": {"Networks": networks}}
+
+    v4, v6 = {"IPAddress": "10.0.0.2"}, {"IPAddress": "", "GlobalIPv6Address": "fd00::2"}
+    assert network_of(own(a=v4, b=v6), "") == network_of(own(a=v4, b=v4), "a") == "a"
+    with pytest.raises(SetupError, match="REGISTRAR_NETWORK"):
+        network_of(own(a=v4, b=v4), "")
+    with pytest.raises(SetupError, match="b has only IPv6"):
+        network_of(own(b=v6), "")
 
 
 @pytest.mark.parametrize(
@@ -103,14 +218,38 @@ def test_only_the_stop_signal_takes_a_container_out(number, configured, stops):
 
 def test_agent_never_starts_without_a_valid_gossip_key(tmp_path):
     (tmp_path / "key").write_text("\n")
-    with pytest.raises(RegistrarError, match="not base64"):
+    with pytest.raises(SetupError, match="not base64"):
         read_keyring(tmp_path / "key")
+
+
+# --- members ---
+
+
+def test_only_own_members_without_a_container_have_departed():
+    members = [
+        member({"registrar": mark} if mark else {}, status, name)
+        for name, status, mark in (
+            ("runs", "failed", "me/1"),
+            ("killed", "alive", "me/2"),
+            ("killed-earlier", "failed", "me/3"),
+            ("left", "left", "me/4"),
+            ("other-host", "failed", "you/5"),
+            ("machine", "failed", ""),
+        )
+    ]
+    assert departed(members, "me", {"me/1"}) == ["killed", "killed-earlier"]
 
 
 def test_states_are_those_of_the_alive_member():
     members = [
-        {"status": "alive", "tags": {"registrar": "me/1", "role": "backend", "state.shop": "drain"}},
-        {"status": "failed", "tags": {"registrar": "me/1", "state": "maint"}},
-        {"status": "alive", "tags": {"state": "drain"}},
+        member({"registrar": "me/1", "role": "backend", "state.shop": "drain"}),
+        member({"registrar": "me/1", "state": "maint"}, "failed"),
+        member({"state": "drain"}),
     ]
-    assert states_of(members) == {"me/1": {"state.shop": "drain"}}
+    assert {mark: states_of(one) for mark, one in by_mark(members).items()} == {"me/1": {"state.shop": "drain"}}
+
+
+@pytest.mark.parametrize(("tags", "changes"), [({}, "unhealthy"), ({"registrar.health": "unhealthy"}, "healthy")])
+def test_only_a_result_changes_the_tag_of_health(tags, changes):
+    healths = ("", "starting", "healthy", "unhealthy")
+    assert [one for one in healths if has_outdated_health(member(tags), container({}, health=one))] == [changes]
