@@ -4,9 +4,7 @@
 - `python -m tools.dist`            builds the wheels of rosterd and of its Serf client into dist/
 - `python -m tools.dashboard`       writes the dashboard for Grafana
 - `python -m tools.screenshots`     takes the pictures of the page, of `rosterd top` and of the demo
-- `python -m tools.walk`            counts the modules, calls and crossings that a join passes through
 - `python -m tools.mutants`         lists small changes of the code that no unit test notices, for `make mutants`
 
-`openapi` and `man_page` are parts of the first, `call_recorder` of the walk, `mutant_run` and `mutant_report` of
-the mutants.
+`openapi` and `man_page` are parts of the first, `mutant_run` and `mutant_report` of the mutants.
 """
