@@ -1,6 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test unit scenarios simulate examples packaging compat images e2e faults apps pairs browser monitoring matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machines clean
+suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser
+.PHONY: $(suites) help setup demo simulate images matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -14,8 +15,17 @@ PYTHON_SOURCES := $(SOURCE) tests
 # When make itself is ended, the program gets a signal to end too.
 attended = @trap 'interrupted=yes' INT; setpriv --pdeathsig TERM $(1) || { code=$$?; [ "$$interrupted" ] || exit $$code; }
 
+# The rule of all suites. A suite below sets what differs: the level of compose/setup, its folders (none: those of
+# setup.cfg), and options of pytest. Paths in T replace the folders. The one-letter variables are older names of T.
+level = test
+paths = tests/$@
+$(suites):
+	@compose/setup $(level)
+	@.venv/bin/python -m pytest $(if $(paths),-o testpaths='$(paths)') $(options) $(T)
+
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
+	@printf '\n  T gives paths or options to pytest, as in: make test T="tests/unit -k table"\n  It applies to: %s\n' '$(suites)'
 
 setup: ## Install what is missing for demo and tests: Debian packages, and Python packages in .venv
 	@compose/setup test
@@ -24,52 +34,47 @@ demo: ## Run a cluster and change it under load (DEMO=local, DEMO_STAY=1, DEMO_R
 	@compose/setup demo
 	$(call attended,.venv/bin/python -m compose demo)
 
-test: ## Run the unit, contract and integration tests (T="tests/unit -k table" for some, with pytest's own options)
-	@compose/setup test
-	@.venv/bin/python -m pytest -n 6 --dist loadfile $(T)
+test: ## Run the unit, contract and integration tests
+test: paths =
+test: options = -n 6 --dist loadfile
 
-unit: ## Run the tests that start no other program of the product (T="-k table" for some)
-	@compose/setup test
-	@.venv/bin/python -m pytest -n 3 tests/unit $(T)
+unit: ## Run the tests that start no other program of the product
+unit: options = -n 3
 
-scenarios: ## Run the slow tests of the whole daemon: drains, crashes, certificates, key rotation (S="-k drain" for some)
-	@compose/setup test
-	@.venv/bin/python -m pytest tests/scenarios -n 8 --dist loadfile $(S)
+scenarios: ## Run the slow tests of the whole daemon: drains, crashes, certificates, key rotation
+scenarios: options = -n 8 --dist loadfile $(S)
 
-examples: ## Run each documented command, the examples and the demo, as a reader does (X="-k redis" for some)
-	@compose/setup test
-	@.venv/bin/python -m pytest tests/examples -n 4 --dist loadfile $(X)
+examples: ## Run each documented command, the examples and the demo, as a reader does
+examples: options = -n 4 --dist loadfile $(X)
 
-packaging: ## Test set-up, packages and upgrades, which make virtual environments (P="-k wheel" for some)
-	@compose/setup test
-	@.venv/bin/python -m pytest tests/packaging -n 2 $(P)
+packaging: ## Test set-up, packages and upgrades, which make virtual environments
+packaging: options = -n 2 $(P)
 
 images: ## Build the container images; needs only Docker and Python 3
 	@python3 -m compose.containers.images
 
-compat: ## Upgrade from each release under load, roll back, and mix versions (K="-k mixed" for some); needs the git history
-	@compose/setup test
-	@.venv/bin/python -m pytest tests/compat -n 5 $(K)
+compat: ## Upgrade from each release under load, roll back, and mix versions; needs the git history
+compat: options = -n 5 $(K)
 
-e2e: ## Test the cluster in containers (E="-k logs" for some); installs and starts an engine where none answers
-	@compose/setup e2e
-	@.venv/bin/python -m pytest tests/e2e $(E)
+e2e: ## Test the cluster in containers; installs and starts an engine where none answers
+e2e: level = e2e
+e2e: options = $(E)
 
-faults: ## Break everything around a balancer, and fuzz what it reads (F="-k disk" for some); some parts need root
-	@compose/setup faults
-	@.venv/bin/python -m pytest tests/faults tests/fuzz -n 6 --dist loadfile $(F)
+faults: ## Break everything around a balancer, and fuzz what it reads; some parts need root
+faults: level = faults
+faults: paths = tests/faults tests/fuzz
+faults: options = -n 6 --dist loadfile $(F)
 
-apps: ## Run Django, Flask, FastAPI, Node, websockets and nginx behind the shipped settings, beside a plain HAProxy (A="-k flask" for some)
-	@compose/setup apps
-	@.venv/bin/python -m pytest tests/apps -n 4 --dist worksteal $(A)
+apps: ## Run Django, Flask, FastAPI, Node, websockets and nginx behind the shipped settings, beside a plain HAProxy
+apps: level = apps
+apps: options = -n 4 --dist worksteal $(A)
 
 pairs: ## Send requests through zones, ejection, panic mode and slow start, across reloads and restarts (PAIRS=all for all pairs, SEED=n)
-	@compose/setup test
-	@.venv/bin/python -m pytest tests/pairs -n 2 --dist worksteal
+pairs: options = -n 2 --dist worksteal
 
 monitoring: ## Hold metrics, alert rules and dashboard against what answers, with promtool; installs Debian's prometheus
-	@compose/setup monitoring
-	@.venv/bin/python -m pytest tests/monitoring $(M)
+monitoring: level = monitoring
+monitoring: options = $(M)
 
 matrix: ## Run suites and demo on each HAProxy from 2.6 to 3.4 (VERSIONS="2.6 3.4", SUITES="contract demo", MATRIX_REPORT=FILE)
 	@compose/setup matrix
@@ -95,15 +100,19 @@ fresh: ## Run demo and tests in bare Debian 12, 13, testing (DISTROS="13 testing
 	@compose/setup fresh
 	@.venv/bin/python -m tests.fresh
 
-machines: ## Install the Debian packages on booted machines, upgrade them under load (DISTROS="12 13 testing", RATE=n); needs root
+machines: machine-debs ## Install the Debian packages on booted machines, upgrade them under load (DISTROS="12 13 testing", RATE=n); needs root
+machines: level = machines
+machines: options = -s $(C)
+
+machine-debs:
 	@compose/setup machines
 	@rm -f dist/*.deb
 	@.venv/bin/python -m tools.deb
-	@.venv/bin/python -m pytest tests/machines -s $(C)
 
-browser: ## Look at the page with a real browser, without a screen (B="-k phone" for some); installs chromium
-	@compose/setup browser
-	@.venv/bin/python -m pytest tests/page $(B)
+browser: ## Look at the page with a real browser, without a screen; installs chromium
+browser: level = browser
+browser: paths = tests/page
+browser: options = $(B)
 
 lint: ## Check style, format, the order of imports, and the types of the source
 	@compose/setup test
