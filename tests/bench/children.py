@@ -6,12 +6,12 @@ import os
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterable
 from typing import IO, AnyStr, Self
 
 from tests.bench.generator import LONGEST_S
 from tests.bench.samples import RECORD_SIZE, Sample, number_of, unpacked
+from tests.bench.waiting import until
 
 WEB_PORT = 3000
 """The port of every web node, each of which has its own address."""
@@ -126,11 +126,7 @@ def wait_for_answers(traffic: Traffic, within_s: float) -> None:
     Raises:
         TimeoutError: no request was answered in time.
     """
-    give_up_at = time.monotonic() + within_s
-    while not any(not sample.failed for sample in traffic.samples[-50:]):
-        if time.monotonic() > give_up_at:
-            raise TimeoutError(f"no request was answered within {within_s:g} s")
-        time.sleep(0.01)
+    until(lambda: any(not sample.failed for sample in traffic.samples[-50:]), "an answer", within_s, 0.01)
 
 
 def _piped(stream: IO[AnyStr] | None) -> IO[AnyStr]:

@@ -10,7 +10,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING, Self
 
 from tests.bench.children import WEB_PORT, WebFarm
@@ -53,7 +52,7 @@ class Node:
 
     def wait_joined(self) -> None:
         """Wait until the agent has completed its join. Serf loses a leave that is sent earlier."""
-        until(lambda: "Join completed" in self.agent.log, f"{self.name} to have joined")
+        until(self.agent.has_joined, f"{self.name} to have joined")
 
     def leave(self) -> None:
         """Ask the agent to leave, and return at once. The web server stops later by itself."""
@@ -119,14 +118,10 @@ class Cluster:
         with ThreadPoolExecutor(_STARTERS) as pool:
             list(pool.map(SerfAgent.start, agents))
         for agent in agents:
-            until(partial(_has_joined, agent), f"{agent.name} to have joined")
+            until(agent.has_joined, f"{agent.name} to have joined")
 
     def _agent(self, tags: dict[str, str], joins: tuple[str, ...]) -> SerfAgent:
         address = free_address(WEB_PORT)
         agent = SerfAgent(address, self._directory / f"agent-{address}", tags=tags, join=joins)
         self._agents.append(agent)
         return agent
-
-
-def _has_joined(agent: SerfAgent) -> bool:
-    return "Join completed" in agent.log

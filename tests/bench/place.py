@@ -16,7 +16,7 @@ from rosterd.policy.rules import free_id
 from tests.bench.accounting import cpu_s
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
 from tests.bench.played_agent import web_name
-from tests.bench.waiting import FINE_S
+from tests.bench.waiting import FINE_S, until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -94,13 +94,16 @@ def id_of(server: str) -> int:
 
 def until_weight(haproxy: HAProxyProcess, server: str, weight: int | None, service: str = "nodes") -> None:
     """Wait until a server gets requests with this weight, or is removed."""
-    give_up_at = time.monotonic() + LONG_S
-    while (found := weight_of(haproxy, server, service)) != weight or (
-        weight and not gets_requests(haproxy, server, service)
-    ):
-        if time.monotonic() > give_up_at:
-            raise TimeoutError(f"{server} has the weight {found}, not {weight}, or gets no requests")
-        time.sleep(FINE_S)
+
+    def has_it() -> bool:
+        return weight_of(haproxy, server, service) == weight and (not weight or gets_requests(haproxy, server, service))
+
+    until(
+        has_it,
+        f"{server} to get requests with the weight {weight}" if weight else f"{server} to be out",
+        LONG_S,
+        FINE_S,
+    )
 
 
 def states_of(haproxy: HAProxyProcess) -> dict[str, str]:

@@ -1,9 +1,11 @@
-"""Waiting with a timeout whose error names the condition, in steps that are short compared with the measured times."""
+"""Waiting in steps that are short compared with the measured times."""
 
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from tests.support import polling
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,17 +22,8 @@ Found = TypeVar("Found")
 def until(
     condition: Callable[[], Found | None], what: str, within_s: float = WITHIN_S, every_s: float = POLL_S
 ) -> Found:
-    """Poll the condition until its result is true, and return the result.
-
-    Raises:
-        TimeoutError: the condition was not true in time.
-    """
-    give_up_at = time.monotonic() + within_s
-    while not (found := condition()):
-        if time.monotonic() > give_up_at:
-            raise TimeoutError(f"waited {within_s:g} s for {what}")
-        time.sleep(every_s)
-    return found
+    """Poll the condition until its result is true, and return the result; TimeoutError if it is not in time."""
+    return cast("Found", polling.until(condition, what, within_s, every_s=every_s))
 
 
 def wait_until(moment: float) -> None:

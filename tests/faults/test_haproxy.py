@@ -6,7 +6,6 @@ While no HAProxy listens no client can be served; it must soon serve again, with
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -16,7 +15,7 @@ import pytest
 from compose.local.cluster import LocalCluster, Node
 from compose.local.processes import signal_process
 from compose.traffic.client import get_object
-from compose.traffic.load import Load, LoadPlan, failures
+from compose.traffic.load import LoadPlan, failures
 from compose.waiting import ask_until
 from rosterd.errors import ProxyError
 from rosterd.model import Running
@@ -24,6 +23,8 @@ from rosterd.proxy.socket import HAProxySocket, observe
 from tests.support.answering import answering
 from tests.support.balancer import replace
 from tests.support.frozen import freeze
+from tests.support.load import load_in_a_task
+from tests.support.supervised_cluster import supervised_cluster
 
 UP_WITHIN_S = 90.0
 HEALED_WITHIN_S = 60.0
@@ -98,11 +99,8 @@ class Place:
 @pytest.fixture
 async def place(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Place]:
     """A balancer; all processes are killed at the end."""
-    cluster = LocalCluster.create(tmp_path_factory.mktemp("c"), first_network=os.getpid() * 37 % 200 + 50)
-    try:
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as cluster:
         yield Place(cluster)
-    finally:
-        cluster.kill_all()
 
 
 async def until_restarted(pid_of: Callable[[], Awaitable[int]], before: int) -> None:
@@ -148,14 +146,11 @@ async def test_removed_runtime_socket_is_restored_without_a_failed_request(place
     """HAProxy gets a new worker with a socket and the newest members."""
     webs = [place.cluster.add_web() for _ in range(2)]
     await place.until_served(*webs)
-    load = Load(LoadPlan(place.balancer.address, place.cluster.ports.http))
-    sending = asyncio.create_task(load.run())
-    place.balancer.runtime_socket.unlink()
-    webs.append(place.cluster.add_web())
-    await ask_until(place.answers, UP_WITHIN_S, "HAProxy to answer on its socket")
-    await place.until_served(*webs, within=HEALED_WITHIN_S)
-    load.stop()
-    await sending
+    async with load_in_a_task(LoadPlan(place.balancer.address, place.cluster.ports.http)) as load:
+        place.balancer.runtime_socket.unlink()
+        webs.append(place.cluster.add_web())
+        await ask_until(place.answers, UP_WITHIN_S, "HAProxy to answer on its socket")
+        await place.until_served(*webs, within=HEALED_WITHIN_S)
     assert len(load.samples) > 100
     assert failures(load.samples, 0.0, float("inf")) == ()
 

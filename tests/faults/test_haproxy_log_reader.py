@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from configparser import RawConfigParser
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -20,6 +19,7 @@ from compose.local.programs import find_program
 from rosterd_node import log_relay
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
+from tests.support.polling import until
 from tests.support.serf_agent import SerfAgent
 from tests.support.stalled_reader import stopped_reader
 
@@ -81,15 +81,14 @@ def started(command: list[str], output: Path) -> Iterator[subprocess.Popen[bytes
 
 def until_answered(haproxy: HAProxyProcess) -> None:
     """Wait until the worker answers on its runtime socket."""
-    give_up_at = time.monotonic() + STARTS_WITHIN_S
-    while True:
+
+    def answers() -> bool:
         try:
-            if "Pid" in haproxy.ask("show info"):
-                return
+            return "Pid" in haproxy.ask("show info")
         except OSError:
-            pass
-        assert time.monotonic() < give_up_at
-        time.sleep(0.05)
+            return False
+
+    until(answers, "the worker to answer", STARTS_WITHIN_S)
 
 
 def request(haproxy: HAProxyProcess) -> bytes:
@@ -166,7 +165,8 @@ def test_agent_works_while_the_reader_of_its_output_is_stopped(file: str, tmp_pa
 
 def until_listed(name: str, ask: list[str]) -> None:
     """Wait until the agent lists this member."""
-    give_up_at = time.monotonic() + STARTS_WITHIN_S
-    while name.encode() not in subprocess.run(ask, capture_output=True, timeout=STARTS_WITHIN_S, check=False).stdout:
-        assert time.monotonic() < give_up_at
-        time.sleep(0.05)
+
+    def is_listed() -> bool:
+        return name.encode() in subprocess.run(ask, capture_output=True, timeout=STARTS_WITHIN_S, check=False).stdout
+
+    until(is_listed, f"{name} to be listed", STARTS_WITHIN_S)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -13,8 +11,10 @@ import pytest
 from compose.local.cluster import LocalCluster
 from compose.local.commands import CommandResult, rosterd_command, run
 from compose.traffic.haproxy_view import HAProxyUnreadableError, read_servers
-from compose.traffic.load import Load, LoadPlan, failures
+from compose.traffic.load import LoadPlan, failures
 from compose.waiting import ask_until, wait_until
+from tests.support.load import load_in_a_task
+from tests.support.supervised_cluster import supervised_cluster
 
 NODES = 10
 WITHIN_S = 180.0
@@ -24,15 +24,12 @@ ROLL_WITHIN_S = 400.0
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Two balancers and ten web nodes."""
-    made = LocalCluster.create(tmp_path_factory.mktemp("c"), first_network=os.getpid() * 37 % 200 + 50)
-    try:
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as made:
         for name in ("balancer", "balancer2"):
             made.add_balancer(name)
         for _ in range(NODES):
             made.add_web()
         yield made
-    finally:
-        made.kill_all()
 
 
 @asynccontextmanager
@@ -48,14 +45,9 @@ async def clients(cluster: LocalCluster) -> AsyncIterator[None]:
         return all(sum(server.is_up for server in servers) == NODES for servers in found)
 
     await ask_until(all_are_up, WITHIN_S, "all nodes")
-    load = Load(LoadPlan(balancers[0].address, cluster.ports.http))
-    running = asyncio.create_task(load.run())
-    await wait_until(lambda: len(load.samples) > 20, WITHIN_S, "requests")
-    try:
+    async with load_in_a_task(LoadPlan(balancers[0].address, cluster.ports.http)) as load:
+        await wait_until(lambda: len(load.samples) > 20, WITHIN_S, "requests")
         yield
-    finally:
-        load.stop()
-        await running
     failed = failures(load.samples, 0.0, float("inf"))
     sys.stdout.write(f"{len(load.samples)} requests, failed: {failed or 0}\n")
     assert failed == ()

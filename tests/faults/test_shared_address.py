@@ -5,14 +5,12 @@ Each daemon has a cluster of its own with one web node, since only the address i
 
 from __future__ import annotations
 
-import asyncio
 import re
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -30,6 +28,7 @@ from rosterd.settings import load as load_settings
 from tests.support.balancer import HAPROXY_HOME, Balancer, throughout, until
 from tests.support.haproxy_process import ISLAND_PORT
 from tests.support.island import SHARED, Island, SharedNetwork
+from tests.support.load import load_in_a_thread
 
 CHECK = "keepalived-check"
 IPV6 = "fd00:213::c8/64"
@@ -143,23 +142,11 @@ class Pair:
     def clients(self, fault: str, **plan_options) -> Iterator[Load]:
         """Send requests to the address, and print how many fail and the longest time without an answer."""
         plan = LoadPlan(self.address, ISLAND_PORT, network=self.network.network, **{"rate": RATE, **plan_options})
-        sent, loop = Load(plan), asyncio.new_event_loop()
-
-        def visit() -> None:
-            self.network.enter()
-            loop.run_until_complete(sent.run())
-
-        thread = threading.Thread(target=visit)
-        thread.start()
-        try:
+        with load_in_a_thread(plan, self.network.enter) as sent:
             until(lambda: sum(not one.failure for one in sent.samples) > RATE, "answers", details=self.logs)
             yield sent
             begin = len(sent.samples)
             until(lambda: len(sent.samples) > begin + RATE, "requests after the fault")
-        finally:
-            loop.call_soon_threadsafe(sent.stop)
-            thread.join()
-            loop.close()
         answered = sorted(one.done for one in sent.samples if not one.failure)
         gap = max(after - before for before, after in pairwise(answered))
         failed = failures(sent.samples, 0.0, float("inf"))

@@ -12,7 +12,6 @@ ends every process, and fails if the daemon logged a bug or wrote a line that is
 
 from __future__ import annotations
 
-import asyncio
 import http.client
 import json
 import os
@@ -20,8 +19,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -39,7 +36,9 @@ from tests.support import forked_rosterd
 from tests.support.forked_rosterd import ForkedProcess
 from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.island import Island
+from tests.support.load import load_in_a_thread
 from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
+from tests.support.polling import POLL_S, WITHIN_S, throughout, until  # noqa: F401  tests import them from here
 from tests.support.serf_agent import SerfAgent
 from tests.support.shipped import SHIPPED_SOURCE
 from tests.support.web_server import WebServer
@@ -55,10 +54,6 @@ PORTS = (GOSSIP_PORT, RPC_PORT)
 SECOND_PORTS = (7956, 7383)
 """For a second agent at one address."""
 
-POLL_S = 0.02
-WITHIN_S = 90.0
-"""The limit of every wait: most conditions hold within a moment, but a busy machine may need long."""
-
 STOP_WITHIN_S = 30.0
 LONGEST_COMMAND_S = 90.0
 ANSWER_S = 30.0
@@ -72,30 +67,6 @@ _NO_TEMPLATE = "{% if"
 
 Json = dict[str, Any]
 T = TypeVar("T")
-
-
-def until(condition: Callable[[], T], what: str, within: float = WITHIN_S, *, details: Callable[[], str] = str) -> T:
-    """Evaluate the condition until it is true, and return its result; `details` is added to the message of a failure.
-
-    Raises:
-        TimeoutError: the condition did not hold within this time.
-    """
-    give_up_at = time.monotonic() + within
-    while not (found := condition()):
-        if time.monotonic() > give_up_at:
-            raise TimeoutError(f"waited {within:g} s for {what}\n{details()}")
-        time.sleep(POLL_S)
-    return found
-
-
-def throughout(condition: Callable[[], bool], seconds: float, what: str) -> None:
-    """Check all the time that the condition holds, at least once; for events that must not happen."""
-    end = time.monotonic() + seconds
-    while True:
-        assert condition(), f"does not hold any more: {what}"
-        if time.monotonic() >= end:
-            return
-        time.sleep(POLL_S)
 
 
 def replace(path: Path, text: str) -> None:
@@ -525,7 +496,7 @@ class Balancer:
 
     def wait_joined(self, web: WebNode) -> None:
         """Wait until the agent has joined: Serf loses an earlier leave, and other agents see a failure instead."""
-        self.until(lambda: "Join completed" in web.agent.log, f"{web.name} to have joined")
+        self.until(web.agent.has_joined, f"{web.name} to have joined")
 
     def __enter__(self) -> Self:
         return self
@@ -647,33 +618,17 @@ class Balancer:
     @contextmanager
     def load(self, rate: float = 100.0) -> Iterator[Load]:
         """Send requests meanwhile; failed requests are allowed."""
-        load = Load(
-            LoadPlan(
-                self.address,
-                self.haproxy.port,
-                network=self.network,
-                rate=rate,
-                timeout_s=ANSWER_S,
-                longest_s=LONGEST_LOAD_S,
-            )
+        plan = LoadPlan(
+            self.address,
+            self.haproxy.port,
+            network=self.network,
+            rate=rate,
+            timeout_s=ANSWER_S,
+            longest_s=LONGEST_LOAD_S,
         )
-        with _in_a_thread(load):
+        with load_in_a_thread(plan) as load:
             self.until(lambda: len(load.samples) > 10, "traffic")
             yield load
-
-
-@contextmanager
-def _in_a_thread(load: Load) -> Iterator[None]:
-    """Run a load beside a test that blocks."""
-    loop = asyncio.new_event_loop()
-    thread = threading.Thread(target=loop.run_until_complete, args=(load.run(),))
-    thread.start()
-    try:
-        yield
-    finally:
-        loop.call_soon_threadsafe(load.stop)
-        thread.join()
-        loop.close()
 
 
 def _merged(settings: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from pathlib import Path
+
+from tests.support.polling import until
 
 STANDS_WITHIN_S = 60.0
 
@@ -19,11 +20,7 @@ def freeze(pid: int) -> None:
         TimeoutError: a thread still runs after `STANDS_WITHIN_S`.
     """
     os.kill(pid, signal.SIGSTOP)
-    deadline = time.monotonic() + STANDS_WITHIN_S
-    while not _stands_still(pid):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"process {pid} still runs {STANDS_WITHIN_S} s after SIGSTOP")
-        time.sleep(0.002)
+    until(lambda: _stands_still(pid), f"process {pid} to stop", STANDS_WITHIN_S, every_s=0.002)
 
 
 def _stands_still(pid: int) -> bool:

@@ -17,6 +17,7 @@ import itertools
 import os
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
@@ -149,7 +150,7 @@ class Island:
 
 
 class SharedNetwork:
-    """A network that islands share: a bridge in a namespace, which a thread with clients can enter too."""
+    """A network that islands or machines share: a bridge in a namespace, which a thread with clients can enter too."""
 
     def __init__(self) -> None:
         number = _free_number()
@@ -172,6 +173,19 @@ class SharedNetwork:
         _ip("-n", self.name, "link", "set", island.cable, "master", "bridge", "up")
         _ip("-n", island.name, "addr", "add", f"{self.new_address()}/24", "dev", SHARED)
         _ip("-n", island.name, "link", "set", SHARED, "up")
+
+    def connect_process(self, pid: int, address: str) -> None:
+        """Give the network namespace of a process the interface `eth0`, with an address in this network."""
+        cable = f"cable{address.rpartition('.')[2]}"
+        # The kernel removes the cable of a machine that has ended, but after the next boot if it is busy.
+        with suppress(RuntimeError):
+            _ip("-n", self.name, "link", "delete", cable)
+        _ip("-n", self.name, "link", "add", cable, "type", "veth", "peer", "name", "eth0", "netns", str(pid))
+        _ip("-n", self.name, "link", "set", cable, "master", "bridge", "up")
+        inside = ("nsenter", f"--target={pid}", "--net")
+        _ip("addr", "add", f"{address}/24", "dev", "eth0", prefix=inside)
+        for link in ("lo", "eth0"):
+            _ip("link", "set", link, "up", prefix=inside)
 
     def cut(self, island: Island) -> None:
         """Pull the cable of an island in this network; its other cables stay."""
@@ -200,7 +214,7 @@ class SharedNetwork:
         _ip("netns", "del", self.name)
 
 
-def _ip(*arguments: str) -> None:
-    done = subprocess.run(["ip", *arguments], capture_output=True, text=True, timeout=_COMMAND_S, check=False)
+def _ip(*arguments: str, prefix: tuple[str, ...] = ()) -> None:
+    done = subprocess.run([*prefix, "ip", *arguments], capture_output=True, text=True, timeout=_COMMAND_S, check=False)
     if done.returncode:
         raise RuntimeError(f"ip {' '.join(arguments)}: {done.stderr.strip()}")

@@ -129,6 +129,10 @@ class SerfAgent:
             time.sleep(POLL_S)
         require_serf(self.pid)
 
+    def has_joined(self) -> bool:
+        """True once the agent has completed its join."""
+        return "Join completed" in self.log
+
     def leave(self) -> int:
         """Leave the cluster gracefully (SIGINT), wait for the end and return the exit status."""
         self.interrupt()
