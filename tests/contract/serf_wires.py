@@ -214,13 +214,6 @@ class FakeWire(Wire):
         await self._agent.close()
 
 
-async def eventually(seen: Callable[[], bool], within: float = 60.0) -> None:
-    """Wait until `seen` holds; TimeoutError after `within` seconds."""
-    async with asyncio.timeout(within):
-        while not seen():  # noqa: ASYNC110  there is no event to wait for
-            await asyncio.sleep(0.002)
-
-
 @dataclass
 class RecordingListener(SerfListener):
     """A listener that records its calls, and on which a test can wait."""

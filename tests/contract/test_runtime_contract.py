@@ -9,7 +9,7 @@ import http.client
 import socket
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -52,6 +52,7 @@ from tests.support.haproxy_process import HAProxyProcess, running_haproxy, versi
 from tests.support.loopback import free_address
 from tests.support.rendering import compile_template, render
 from tests.support.shipped import SHIPPED_SOURCE
+from tests.support.waiting import until
 from tests.support.web_server import WebServer
 
 WITHIN_S = 60.0
@@ -137,13 +138,6 @@ async def is_removed(haproxy: Subject) -> bool:
     return result == Done()
 
 
-async def eventually(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(WITHIN_S):
-        while not await condition():  # noqa: ASYNC110  no event announces a change in another process
-            await asyncio.sleep(0.01)
-
-
 async def until_checked(haproxy: Subject) -> RunningServer:
     """Wait for the result of the server's first check."""
     async with asyncio.timeout(WITHIN_S):
@@ -191,11 +185,11 @@ async def test_read_of_a_single_server_agrees_with_a_read_of_all(haproxy: Subjec
     some = PartialQuery.of(empty, [], [added])
     _, running = await carry_out(runtime_of(haproxy), [added], some=some)
     assert running.backends["nodes"].keys() == {"web"}
-    await eventually(partial(has_one_state, haproxy))
+    await until(partial(has_one_state, haproxy))
     await until_checked(haproxy)
     for action in SetWeight("nodes", "web", 9), SetState("nodes", "web", AdminState.DRAIN):
         assert await results_of(haproxy, action) == [Done()]
-        await eventually(partial(has_one_state, haproxy))
+        await until(partial(has_one_state, haproxy))
     last = await observe(runtime_of(haproxy))
     gone: list[Action] = [SetState("nodes", "web", AdminState.MAINT), RemoveServer("nodes", "web")]
     results, running = await carry_out(runtime_of(haproxy), gone, some=PartialQuery.of(last, [], gone))
@@ -274,8 +268,8 @@ async def test_read_of_a_single_server_that_is_down_has_the_reason(failing: Subj
         found = await server_of(failing)
         return found is not None and not found.up and found.check_failure != ""
 
-    await eventually(is_down)
-    await eventually(partial(has_one_state, failing))
+    await until(is_down)
+    await until(partial(has_one_state, failing))
 
 
 async def test_server_is_up_while_its_failing_check_is_ignored(failing: Subject) -> None:
@@ -289,14 +283,14 @@ async def test_server_is_up_while_its_failing_check_is_ignored(failing: Subject)
         found = await server_of(failing)
         return found is not None and not found.up and found.check_failure.is_unreachable
 
-    await eventually(is_down)
+    await until(is_down)
     assert await results_of(failing, ignored) == [Done()]
     found = await server_of(failing)
     assert found is not None
     assert (found.up, found.check_off, found.check_failure.is_unreachable) == (True, True, True)
     assert PartialQuery.of(await observe(runtime_of(failing)), [], [ignored]) is None
     assert await results_of(failing, EnableChecks("nodes", "web")) == [Done()]
-    await eventually(is_down)
+    await until(is_down)
 
 
 async def test_disabled_check_is_recognised_and_can_be_enabled(checking: Subject, web: WebServer) -> None:
@@ -374,7 +368,7 @@ async def test_new_server_gets_requests_after_its_first_check(tmp_path: Path, we
             found = await server_of(haproxy)
             return found is not None and found.serves
 
-        await eventually(serves)
+        await until(serves)
         assert await asyncio.to_thread(status_of, haproxy, "nodes") == HTTPStatus.OK
 
 
@@ -406,7 +400,7 @@ async def test_server_cannot_be_removed_before_its_last_request_has_ended(real: 
     await until_checked(real)
     assert await results_of(real, SetWeight("nodes", "web", 50)) == [Done()]
     with long_request(real, "/wait/4") as answer:
-        await eventually(lambda: has_sessions(real))
+        await until(lambda: has_sessions(real))
         out: list[Action] = [
             SetWeight("nodes", "web", 0),
             SetState("nodes", "web", AdminState.MAINT),
@@ -414,7 +408,7 @@ async def test_server_cannot_be_removed_before_its_last_request_has_ended(real: 
         ]
         assert await results_of(real, *out) == [Done(), Done(), Busy()]
         await asyncio.to_thread(answer.join)
-    await eventually(lambda: is_removed(real))
+    await until(lambda: is_removed(real))
     assert await server_of(real) is None
     assert answer.status == "200"
 
@@ -425,9 +419,9 @@ async def test_cut_ends_the_running_requests(real: HAProxyProcess, web: WebServe
     await until_checked(real)
     await results_of(real, SetWeight("nodes", "web", 50))
     with long_request(real, "/wait/20"):
-        await eventually(lambda: has_sessions(real))
+        await until(lambda: has_sessions(real))
         await results_of(real, SetState("nodes", "web", AdminState.MAINT), CutSessions("nodes", "web", 1))
-        await eventually(lambda: is_removed(real))
+        await until(lambda: is_removed(real))
     assert await server_of(real) is None
 
 
@@ -541,13 +535,13 @@ class TestSameAsInTheFile:
             "server web {}:{} id 7".format(*servers[0].sockets[0].getsockname()),
         ]
         with running_haproxy(tmp_path, *lines) as haproxy:
-            await eventually(partial(is_up, haproxy, "web"))
+            await until(partial(is_up, haproxy, "web"))
             text = haproxy.text("first", *lines, f"server added {address}:{port} id 8")
             version = (await observe(runtime_of(haproxy))).version
             options = addition_in(text, version, name="added").options
             server = replace(server_at(address, port, "added"), id=8)
             assert await results_of(haproxy, AddServer("nodes", server, options)) == [Done()]
-            await eventually(partial(is_up, haproxy, "added"))
+            await until(partial(is_up, haproxy, "added"))
             from_file = await asyncio.to_thread(status_of, haproxy, "other.example")
             assert await results_of(haproxy, SetWeight("nodes", "added", 1), SetWeight("nodes", "web", 0)) == [
                 Done(),
@@ -572,7 +566,7 @@ class TestSameAsInTheFile:
             options = addition_in(haproxy.text("first", second), version, name="added").options
             server = replace(server_at(webs[1].address, webs[1].port, "added"), id=8)
             assert await results_of(haproxy, AddServer("nodes", server, options)) == [Done()]
-            await eventually(partial(is_up, haproxy, "added"))
+            await until(partial(is_up, haproxy, "added"))
             assert await results_of(haproxy, SetWeight("nodes", "added", 1)) == [Done()]
             for web in webs:
                 web.kill()

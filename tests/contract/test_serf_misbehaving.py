@@ -21,9 +21,10 @@ from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.balancer_query import BalancerResponder
 from rosterd.serf.seeds import Seed, SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
-from tests.contract.serf_wires import RecordingListener, eventually
+from tests.contract.serf_wires import RecordingListener
 from tests.support.loopback import free_port
 from tests.support.serf_fake import FakeAgent, FakeMember, many_members, with_empty_maps
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -185,10 +186,10 @@ async def test_many_notes_of_operators_are_logged_without_delay(agent: FakeAgent
     notes = 1000
     with structlog.testing.capture_logs() as logs:
         task = asyncio.create_task(responder.run())
-        await eventually(lambda: "stream" in agent.requests)
+        await until(lambda: "stream" in agent.requests)
         for _ in range(notes):
             agent.send_user_event(note)
-        await eventually(lambda: [line["event"] for line in logs].count("operator.acted") == notes)
+        await until(lambda: [line["event"] for line in logs].count("operator.acted") == notes)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
@@ -219,11 +220,11 @@ async def test_state_of_a_seed_is_logged_when_it_changes(agent: FakeAgent) -> No
     seed = Seed("127.77.0.3", 7946)
     with structlog.testing.capture_logs() as logs:
         task = asyncio.create_task(keeper_of(agent, seed, lambda: table).run())
-        await eventually(lambda: agent.requests.count("join") >= 3)
+        await until(lambda: agent.requests.count("join") >= 3)
         agent.joinable["127.77.0.3:7946"] = FakeMember("web9", "127.77.0.3")
-        await eventually(lambda: "web9" in agent.members)
+        await until(lambda: "web9" in agent.members)
         tried = agent.requests.count("join")
-        await eventually(lambda: agent.requests.count("join") >= tried + 3)
+        await until(lambda: agent.requests.count("join") >= tried + 3)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
     assert names_of(logs, "127.77.0.3:7946") == ["seed.join_failed", "seed.joined"]
@@ -240,10 +241,10 @@ async def test_seed_is_joined_only_while_it_is_missing_in_the_table(agent: FakeA
         return tables[min(looked, len(tables)) - 1]
 
     task = asyncio.create_task(keeper_of(agent, Seed("127.77.0.3", 7946), latest).run())
-    await eventually(lambda: looked > 20)
+    await until(lambda: looked > 20)
     assert agent.requests == []
     tables.append(Snapshot((), 0))
-    await eventually(lambda: "join" in agent.requests)
+    await until(lambda: "join" in agent.requests)
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 
@@ -260,7 +261,7 @@ async def test_name_that_does_not_resolve_is_logged_once(agent: FakeAgent) -> No
     seed = Seed("a" * 64, free_port())
     with structlog.testing.capture_logs() as logs:
         task = asyncio.create_task(keeper_of(agent, seed, latest).run())
-        await eventually(lambda: looked > 10)
+        await until(lambda: looked > 10)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
     assert names_of(logs, str(seed)) == ["seed.unresolved"]
@@ -288,7 +289,7 @@ async def test_name_that_does_not_resolve_delays_no_other_seed(
     task = asyncio.create_task(keeper.run())
     try:
         with structlog.testing.capture_logs() as logs:
-            await eventually(lambda: "web9" in agent.members)
+            await until(lambda: "web9" in agent.members)
         assert names_of(logs, "lb.example:7946") == []
     finally:
         answers.set()

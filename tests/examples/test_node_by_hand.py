@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from pathlib import Path
 
 from tests.support.documented import TREE
 from tests.support.loopback import free_address
+from tests.support.polling import until
 from tests.support.serf_agent import SerfAgent
 from tools.markdown import Page
 
@@ -26,10 +26,7 @@ def tags_of(agent: SerfAgent, name: str) -> dict[str, str]:
 
 def wait_for_tags(agent: SerfAgent, name: str, tags: dict[str, str]) -> None:
     """Wait until another agent has the member with these tags."""
-    give_up_at = time.monotonic() + WITHIN_S
-    while (found := tags_of(agent, name)) != tags:
-        assert time.monotonic() < give_up_at, found
-        time.sleep(0.05)
+    until(lambda: tags_of(agent, name) == tags, f"the tags {tags}", WITHIN_S, details=lambda: str(tags_of(agent, name)))
 
 
 def test_files_of_the_page_make_a_node_that_can_be_drained(tmp_path: Path) -> None:

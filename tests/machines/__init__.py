@@ -1,6 +1,5 @@
 """`make machines`: the Debian packages on whole machines, with systemd as the first process of each.
 
-- `network`   a bridge, to which the machines are connected and the clients too
 - `host`      the check that this host can boot machines
 - `machine`   one machine: boot, commands, shutdown, a power cut
 - `cluster`   the machines of a test, bare at first, and the packages that they get

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 import sys
 import tempfile
-import threading
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -17,7 +15,9 @@ from compose.traffic.load import Load, LoadPlan, failures
 from tests.fresh.roots import Roots, run
 from tests.machines.host import FOLDER
 from tests.machines.machine import Machine
-from tests.machines.network import SUBNET, Network
+from tests.support import polling
+from tests.support.island import SharedNetwork
+from tests.support.load import load_in_a_thread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -101,7 +101,7 @@ class Cluster:
 
     def __init__(self, distro: Distro, packages: list[Path]) -> None:
         self.packages = packages
-        self.network = Network()
+        self.network = SharedNetwork()
         self._root = root_of(distro)
         self._stack = ExitStack()
 
@@ -156,10 +156,7 @@ def answers(balancer: Machine) -> set[str]:
 
 def until(condition: Callable[[], bool], what: str, within_s: float = UNTIL_S) -> None:
     """Wait until the condition holds."""
-    give_up_at = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < give_up_at, f"no {what} within {within_s:g} s"
-        time.sleep(0.1)
+    polling.until(condition, what, within_s, every_s=0.1)
 
 
 @contextmanager
@@ -198,22 +195,14 @@ def outage(cluster: Cluster, balancer: Visited, what: str) -> Iterator[Load]:
 def load_on(cluster: Cluster, balancer: Visited) -> Iterator[Load]:
     """Send requests to a balancer until the context exits."""
     plan = LoadPlan(
-        balancer.address, 80, network=f"{SUBNET}.0/24", rate=RATE, most=int(RATE * MAX_LOAD_S), longest_s=MAX_LOAD_S
+        balancer.address,
+        80,
+        network=cluster.network.network,
+        rate=RATE,
+        most=int(RATE * MAX_LOAD_S),
+        longest_s=MAX_LOAD_S,
     )
-    load = Load(plan)
-    loop = asyncio.new_event_loop()
-
-    def visit() -> None:
-        cluster.network.enter()
-        loop.run_until_complete(load.run())
-
-    thread = threading.Thread(target=visit)
-    thread.start()
-    try:
+    with load_in_a_thread(plan, cluster.network.enter) as load:
         until(lambda: len(load.samples) > 10, "traffic")
         yield load
         time.sleep(1)  # requests after the last change count too
-    finally:
-        loop.call_soon_threadsafe(load.stop)
-        thread.join()
-        loop.close()

@@ -22,7 +22,7 @@ from tests.machines.host import ENDS_WITH_TESTS, NAMESPACES, control_groups
 if TYPE_CHECKING:
     from types import TracebackType
 
-    from tests.machines.network import Network
+    from tests.support.island import SharedNetwork
 
 BOOT_S = 120.0
 COMMAND_S = 600.0
@@ -59,7 +59,7 @@ class Done:
 class Machine:
     """One machine. Entering the context boots it, and leaving the context removes it."""
 
-    def __init__(self, name: str, lower: Path, top: Path, network: Network) -> None:
+    def __init__(self, name: str, lower: Path, top: Path, network: SharedNetwork) -> None:
         self.name = name
         self.address = network.new_address()
         self._lower = lower
@@ -119,7 +119,7 @@ class Machine:
         while not (found := children.read_text(encoding="ascii").split()):
             time.sleep(0.01)
         self._pid = int(found[0])
-        self._network.connect(self._pid, self.address)
+        self._network.connect_process(self._pid, self.address)
         while self.run("systemctl is-system-running").output.strip() not in ("running", "degraded"):
             assert time.monotonic() < until, f"{self.name} did not boot: {self.run('systemctl list-jobs').output}"
             time.sleep(0.1)

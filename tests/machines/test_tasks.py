@@ -14,7 +14,6 @@ from tests.fresh.machine import TREE
 from tests.machines.cluster import answers, outage, stopwatch, traffic, until
 from tests.machines.conftest import Served
 from tests.machines.machine import Machine
-from tests.machines.network import SUBNET
 from tests.support.certificate import Certificate
 from tools.markdown import Page
 
@@ -154,7 +153,7 @@ def second(served: Served) -> Machine:
 def shared(served: Served, second: Machine) -> Shared:
     """The address that both balancers share, set up with the commands of the page."""
     install, share = shown("one-address-for-all-balancers", page=AVAILABILITY).splitlines()
-    made = Shared(f"{SUBNET}.200", frozenset({served.balancer, second}))
+    made = Shared(served.cluster.network.new_address(), frozenset({served.balancer, second}))
     for balancer in made.balancers:
         balancer.apt(install.removeprefix("apt "))
         balancer.succeed(share.replace("192.0.2.10", made.address))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import signal
 import socket
@@ -15,6 +14,7 @@ from compose.local.cluster import LocalCluster, Node
 from compose.local.processes import processes_of, signal_process
 from compose.traffic.client import NoAnswerError, get, get_object
 from compose.waiting import ask_until, wait_until
+from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -30,14 +30,11 @@ NO_ALIVE_MESSAGE = b"\x04\xc1"
 @pytest.fixture
 async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalCluster]:
     """A balancer with a web node that serves; all processes are killed at the end."""
-    made = LocalCluster.create(tmp_path_factory.mktemp("c"), first_network=os.getpid() * 37 % 200 + 50)
-    try:
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as made:
         made.add_balancer()
         made.add_web()
         await serves(made)
         yield made
-    finally:
-        made.kill_all()
 
 
 async def serves(cluster: LocalCluster) -> None:

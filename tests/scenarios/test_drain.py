@@ -21,6 +21,8 @@ from compose.traffic.haproxy_view import HAProxyUnreadableError, ServerView, rea
 from compose.traffic.load import Load, LoadPlan, failures, first_answer, last_answer
 from compose.waiting import ask_until, wait_until
 from rosterd.cli.queries import ACTS
+from tests.support.load import load_in_a_task
+from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -35,15 +37,12 @@ USUAL_WEIGHT = 100
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Two balancers and two web nodes; all processes are killed at the end."""
-    made = LocalCluster.create(tmp_path_factory.mktemp("c"), first_network=os.getpid() * 37 % 200 + 50)
-    try:
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as made:
         for name in ("balancer", "balancer2"):
             made.add_balancer(name)
         for _ in range(2):
             made.add_web()
         yield made
-    finally:
-        made.kill_all()
 
 
 @pytest.fixture
@@ -79,14 +78,9 @@ async def seen(cluster: LocalCluster, node: str, *, up: bool, weight: int | None
 @asynccontextmanager
 async def load_on(balancer: Node, cluster: LocalCluster) -> AsyncIterator[Load]:
     """Send requests meanwhile, and fail if a request failed."""
-    load = Load(LoadPlan(balancer.address, cluster.ports.http))
-    running = asyncio.create_task(load.run())
-    try:
+    async with load_in_a_task(LoadPlan(balancer.address, cluster.ports.http)) as load:
         await wait_until(lambda: len(load.samples) > 20, TIMEOUT_S, "requests")
         yield load
-    finally:
-        load.stop()
-        await running
     assert failures(load.samples, 0.0, float("inf")) == ()
 
 

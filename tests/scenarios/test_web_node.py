@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import signal
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from compose.local.cluster import Kind, LocalCluster, Node
 from compose.local.processes import signal_process
 from compose.traffic.client import NoAnswerError, get
 from compose.waiting import ask_until, wait_until
+from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -24,11 +24,8 @@ TIMEOUT_S = 60.0
 @pytest.fixture
 async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalCluster]:
     """A cluster without nodes; all processes are killed at the end."""
-    made = LocalCluster.create(tmp_path_factory.mktemp("c"), first_network=os.getpid() * 37 % 200 + 50)
-    try:
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as made:
         yield made
-    finally:
-        made.kill_all()
 
 
 async def members(cluster: LocalCluster, seen_by: Node) -> dict[str, str]:
