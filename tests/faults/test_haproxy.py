@@ -176,7 +176,7 @@ async def test_edit_that_ends_haproxy_is_undone_and_not_tried_again(place: Place
     await place.until_served(*webs)
     good = place.balancer.template.read_text(encoding="utf-8")
     # The escape prevents that the daemon checks the directory before.
-    deadly = good.replace("global\n", "global\n    chroot /non\\ existent\n", 1)
+    deadly = good + "{% block global %}\n    chroot /non\\ existent\n{% endblock %}\n"
     replace(place.balancer.template, deadly)
 
     async def rejected() -> bool:

@@ -17,9 +17,9 @@ _TEMPLATE = frozenset({Part.TEMPLATE})
 
 def with_header(template: str, value: str) -> str:
     """Return the template with an additional response header, which is an edit that needs a reload."""
-    mark = "frontend traffic\n"
+    mark = "{% block frontend %}\n"
     if mark not in template:
-        raise ValueError("the template has no frontend `traffic` to edit")
+        raise ValueError("the template has no block `frontend` to edit")
     return template.replace(mark, f"{mark}    http-response set-header x-soak {value}\n")
 
 
