@@ -63,11 +63,11 @@ e2e: options = $(E)
 faults: ## Break everything around a balancer, and fuzz what it reads; some parts need root
 faults: level = faults
 faults: paths = tests/faults tests/fuzz
-faults: options = -n 6 --dist loadfile $(F)
+faults: options = -n 8 --dist loadfile $(F)
 
 apps: ## Run Django, Flask, FastAPI, Node, websockets and nginx behind the shipped settings, beside a plain HAProxy
 apps: level = apps
-apps: options = -n 4 --dist worksteal $(A)
+apps: options = -n 6 --dist worksteal $(A)
 
 pairs: ## Send requests through zones, ejection, panic mode and slow start, across reloads and restarts (PAIRS=all for all pairs, SEED=n)
 pairs: options = -n 2 --dist worksteal

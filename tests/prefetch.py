@@ -1,7 +1,7 @@
-"""`python -m tests.prefetch`: brings what `make matrix`, `make fresh` and `make machines` would fetch at their start.
+"""`python -m tests.prefetch`: brings what `make apps`, `matrix`, `fresh` and `machines` would fetch at their start.
 
-Other versions of HAProxy and Serf, and root file systems of Debian: for `make fresh` those of the releases in the
-arguments, or all. What cannot be had is named; the suite that needs it tries again.
+The applications' packages, other versions of HAProxy and Serf, and root file systems of Debian: for `make fresh` those
+of the releases in the arguments, or all. What cannot be had is named; the suite that needs it tries again.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
+from subprocess import SubprocessError
 
+from tests.apps import applications
 from tests.fresh.__main__ import FOLDER as FRESH
 from tests.fresh.options import Options
 from tests.fresh.roots import RootFailedError, Roots
@@ -24,6 +26,7 @@ from tests.matrix.versions import PROGRAMS
 
 def fetches() -> Iterator[tuple[str, Callable[[], object]]]:
     """Yield what is to be brought, each with its name."""
+    yield "the packages of the applications", applications.install
     for program in PROGRAMS.values():
         for version in program.versions:
             yield f"{program.name} {version}", partial(fetch, program, version)
@@ -38,7 +41,7 @@ def main() -> None:
     for name, bring in fetches():
         try:
             bring()
-        except (FetchFailedError, RootFailedError) as error:
+        except (FetchFailedError, RootFailedError, SubprocessError) as error:
             sys.stdout.write(f"prefetch: {name}: {error}\n")
         else:
             sys.stdout.write(f"prefetch: {name}\n")

@@ -18,3 +18,13 @@ def test_ci_selects_existing_tests() -> None:
     names = [name for file in files for name in NAMES_OF_TESTS.findall(file.read_text(encoding="utf-8"))]
     assert parts
     assert [part for part in parts if not any(part in name for name in names)] == []
+
+
+def test_ci_leaves_out_existing_tests() -> None:
+    """A test that was renamed would otherwise be back in CI, and cost its minutes."""
+    script = (TREE / ".ci" / "run").read_text(encoding="utf-8")
+    left_out = re.findall(r"--(?:deselect|ignore) '?(tests/[\w/]+\.py)(?:::(\w+))?", script)
+    assert left_out
+    for path, beginning in left_out:
+        names = NAMES_OF_TESTS.findall((TREE / path).read_text(encoding="utf-8"))
+        assert any(name.startswith(beginning) for name in names), (path, beginning)
