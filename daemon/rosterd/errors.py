@@ -154,6 +154,12 @@ class RollStopped(NodeError):
     """A rolling restart has stopped; the text gives the node's state, and how to resume."""
 
 
+class TooLittleTraffic(RosterdError):
+    """`rosterd watch` saw too few requests for a verdict."""
+
+    exit_code = 14
+
+
 class DaemonUnreachable(RosterdError):
     """No running daemon responds at the admin address, or it responds with an error."""
 

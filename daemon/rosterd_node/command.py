@@ -15,7 +15,7 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from rosterd_node import deploy, joining, machine
+from rosterd_node import joining, machine, own_state
 from rosterd_node.agent_settings import GOSSIP_PORT
 from rosterd_node.console import NotDoneError, say
 from rosterd_node.endpoints import port_of, split_endpoint
@@ -47,7 +47,7 @@ def leave(options: argparse.Namespace) -> None:
         say("the agent has left; requests may still be in progress")
         return
     try:
-        deploy.take_out(options)
+        own_state.take_out(options)
     except (NotDoneError, AgentError, TagError) as error:
         raise NotDoneError(
             f"{error}\nthis node has not left: `rosterd-node ready` returns it to service, and "
@@ -102,15 +102,15 @@ def add_service(options: argparse.Namespace) -> None:
     agent, name = machine.local_agent(), options.service
     own, tags = agent.own(), {f"service.{name}": "yes", f"port.{name}": str(options.port)}
     joining.require_answer(split_endpoint(own.endpoint, GOSSIP_PORT)[0], options.port)
-    is_drained = any(own.state(key) != "ready" for key in ("state", deploy.state_tag(name)))
+    is_drained = any(own.state(key) != "ready" for key in ("state", own_state.state_tag(name)))
     agent.change_tags(tags)
     try:
-        problems = deploy.wait_back(options, name, options.timeout, time.monotonic(), drained=is_drained)
+        problems = own_state.wait_back(options, name, options.timeout, time.monotonic(), drained=is_drained)
         if problems == [NO_SERVICE]:
             problems = [
                 f'no balancer has a service {name} for this node: give it match = {{ "service.{name}" = "yes" }}'
             ]
-        deploy.require_none(problems, "the tags are as they were")
+        own_state.require_none(problems, "the tags are as they were")
     except BaseException:
         agent.change_tags({key: own.tags.get(key) for key in tags})
         raise
@@ -173,8 +173,8 @@ def _parser() -> argparse.ArgumentParser:
         one.add_argument("--dry-run", action="store_true", help="print the files that would be written")
     showing = command("status", status, "show the tags, and whether each balancer serves this node")
     showing.add_argument("--json", action="store_true", help="print JSON")
-    draining = command("drain", deploy.drain, "stop new requests, for example before an update")
-    readying = command("ready", deploy.ready, "return to service after a new health check, and wait until it is back")
+    draining = command("drain", own_state.drain, "stop new requests, for example before an update")
+    readying = command("ready", own_state.ready, "return to service after a new health check; wait until it is back")
     for one, until in ((draining, "until the node is idle"), (readying, "for each step; 0 does not wait")):
         one.add_argument("--service", type=_service_name, metavar="NAME", help="only in this service")
         one.add_argument("--wait", type=_duration, nargs="?", const=math.inf, metavar="SECONDS", help=f"wait {until}")
@@ -189,12 +189,12 @@ def _parser() -> argparse.ArgumentParser:
     timeouts = {
         entering: SERVED_WITHIN_S,
         adding: SERVED_WITHIN_S,
-        leaving: deploy.WAIT_S,
+        leaving: own_state.WAIT_S,
         draining: None,
         readying: None,
     }
     for one, seconds in timeouts.items():
-        longest = f"longest wait for the balancers [default: {seconds or deploy.WAIT_S:g}]"
+        longest = f"longest wait for the balancers [default: {seconds or own_state.WAIT_S:g}]"
         one.add_argument("--timeout", type=_duration, default=seconds, metavar="SECONDS", help=longest)
         skip = "go on without this balancer if it cannot tell; repeatable"
         one.add_argument("--skip-balancer", action="append", default=[], type=str.strip, metavar="NAME", help=skip)

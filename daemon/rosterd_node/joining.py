@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from rosterd_node import declaration, deploy, machine
+from rosterd_node import declaration, machine, own_state
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
 from rosterd_node.console import NotDoneError, say, wait, warn
 from rosterd_node.endpoints import join_endpoint, split_endpoint
@@ -245,7 +245,7 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
 def _wait_for_traffic(node: Node, options: argparse.Namespace, began: float) -> None:
     if (state := machine.local_agent().own().state("state")) != "ready":
         say(f"{node.name} has the tag state={state}, and gets no requests")
-    elif problems := deploy.wait_back(options, None, options.timeout, -math.inf):  # each check of a new member is new
+    elif problems := own_state.wait_back(options, None, options.timeout, -math.inf):  # each check of it is new
         say("\n".join([f"{node.name} has joined, but is not in service on every balancer", *problems]))
     else:
         say(f"{node.name} gets requests, after {time.monotonic() - began:.1f} s")

@@ -1,20 +1,34 @@
-"""Adds up the balancers' verdicts on this node. No I/O.
+"""The one wait for the balancers' verdicts on nodes, for the commands of balancers and of nodes.
 
-Each balancer decides whether the node is idle or back; rosterd/serf/server_use_query.py has the wire format and the
-rules. A balancer without a verdict is unknown, which is neither.
+Each balancer decides whether a node is idle or back; rosterd/serf/server_use_query.py has the wire format.
+
+- A node is idle when it is so on every balancer.
+- It is back when it is so on every balancer, by health checks that began after the command, and some balancer has a
+  service for it. The time of its slow start is added to the wait.
+- A balancer without a verdict is unknown, which is neither, unless the operator skips it. Queries can be lost, so they
+  are repeated until the deadline.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
-from dataclasses import dataclass
+import time
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 
 QUERY = "rosterd-server-use"
+CLOSE = "rosterd-close"
+
+MAX_NUMBER = 1e9
 MAX_SLOW_START_S = 86_400.0
+
+INTERVAL_S = 0.3
+SETTLE_S = 10.0
+"""How long to retry when only responses are missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +67,13 @@ OLDER = (
     "runs rosterd 0.1.0, which reports neither new health checks nor idle connections to an old worker: "
     "its response is used as it is; upgrade it"
 )
-NOT_SERVED = "does not serve this node"
-NO_BALANCER = "the agent knows no balancer: `journalctl -u rosterd-agent` says why"
+NOT_SERVED = "does not serve it yet (if it has no service for this node: --skip-balancer)"
+NO_BALANCER = "the agent knows no balancer, a member with the tag role=balancer: `journalctl -u rosterd-agent` says why"
 NO_SERVICE = "no balancer has a service in which this node is ready: see `match` in their settings"
 
 
-def verdict_in(response: str) -> Verdict:
-    """Parse a balancer's response, which any member can forge."""
+def verdict_in(response: str | bytes) -> Verdict:
+    """Parse a balancer's response, which any member can forge. Fields that a later release adds are ignored."""
     try:
         fields = json.loads(response)
     except (ValueError, RecursionError):
@@ -76,14 +90,18 @@ def verdict_in(response: str) -> Verdict:
             "checked_s": int() | float() as checked_s,
             "services": int(services),
             "slow_start_s": int() | float() as slow_start_s,
-        } if checked_s >= 0 and 0 <= slow_start_s <= MAX_SLOW_START_S:
+        } if _are_valid(sessions, checked_s, services, slow_start_s):
             reasons = printable(not_idle), printable(unhealthy), printable(not_back)
             return Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s)
-        case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields:
-            in_use = f"{sessions} in progress" if sessions else "still serves this node" if serves else ""
+        case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields and _are_valid(sessions):
+            in_use = f"{sessions} in progress" if sessions else "still serves it" if serves else ""
             return Verdict("", serves, sessions, in_use, not_back="" if serves else NOT_SERVED, is_older=True)
         case _:
             return Verdict("its response is invalid")
+
+
+def _are_valid(*numbers: float) -> bool:
+    return all(0 <= number <= MAX_NUMBER for number in numbers)
 
 
 def printable(text: str) -> str:
@@ -123,3 +141,97 @@ def _unknown(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> Itera
     for name, verdict in verdicts.items():
         if verdict.unknown and name not in skipped:
             yield f"{name}: {verdict} (to continue without it: --skip-balancer {name})"
+
+
+class WaitError(Exception):
+    """A wait has timed out. `problems` says what is missing, by node."""
+
+    def __init__(self, problems: Mapping[str, Sequence[str]]) -> None:
+        super().__init__("\n".join(f"{name}: {'; '.join(missing)}" for name, missing in problems.items()))
+        self.problems = problems
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """Polls the balancers. `ask` sends a query for some nodes, and returns the verdicts by node and balancer.
+
+    An error that is `transient`, such as that of a restarting agent, is raised only at the deadline.
+    """
+
+    ask: Callable[[str, Sequence[str]], Awaitable[Mapping[str, Mapping[str, Verdict]]]]
+    show: Callable[[str], None]
+    skipped: Collection[str] = ()
+    transient: tuple[type[Exception], ...] = ()
+    last: dict[str, Mapping[str, Verdict]] = field(default_factory=dict, init=False)
+    _warned: set[str] = field(default_factory=set, init=False)
+
+    async def known(self, names: Sequence[str]) -> None:
+        """Wait until every balancer gives a verdict on the nodes, whichever it is."""
+        await self._judged(QUERY, names, lambda verdicts, _: list(_unknown(verdicts, self.skipped)), lambda: SETTLE_S)
+
+    async def idle(self, names: Sequence[str], within_s: float, *, close: bool = False) -> None:
+        """Wait until the nodes are idle; with `close`, close the connections that are left when the time is over."""
+
+        def judge(verdicts: Mapping[str, Verdict], _: float) -> list[str]:
+            return not_idle(verdicts, self.skipped)
+
+        try:
+            await self._judged(QUERY, names, judge, lambda: within_s)
+        except WaitError:
+            if not close:
+                raise
+            self.show(f"{', '.join(names)}: closing the connections that are left")
+            await self._judged(CLOSE, names, judge, lambda: SETTLE_S)
+
+    async def back(self, names: Sequence[str], since: float, within_s: float, *, drained: bool = False) -> None:
+        """Wait until the nodes are back, by checks that began after `since` on the monotonic clock.
+
+        For nodes that are still `drained`, only the health checks count.
+        """
+        slow_start_s = 0.0
+
+        def judge(verdicts: Mapping[str, Verdict], asked_at: float) -> list[str]:
+            nonlocal slow_start_s
+            ramps = (each.slow_start_s for each in verdicts.values() if each.accepts and not drained)
+            slow_start_s = min(MAX_SLOW_START_S, max([slow_start_s, *ramps]))
+            return not_back(verdicts, self.skipped, asked_at - since, drained=drained)
+
+        await self._judged(QUERY, names, judge, lambda: within_s + slow_start_s)
+
+    async def until(self, attempt: Callable[[], Awaitable[None]], within_s: Callable[[], float]) -> None:
+        """Repeat an attempt while it raises `WaitError` or a transient error, and show each new reason."""
+        began_at, shown = time.monotonic(), list[str]()
+        retried = WaitError, *self.transient
+        while True:
+            try:
+                return await attempt()
+            except retried as error:
+                left_s = began_at + within_s() - time.monotonic()
+                if left_s <= 0:
+                    raise
+                lines = str(error).splitlines()
+            for line in lines:
+                if line not in shown:
+                    self.show(line)
+            shown = lines
+            await asyncio.sleep(min(INTERVAL_S, left_s))
+
+    async def _judged(
+        self,
+        query: str,
+        names: Sequence[str],
+        judge: Callable[[Mapping[str, Verdict], float], list[str]],
+        within_s: Callable[[], float],
+    ) -> None:
+        async def attempt() -> None:
+            asked_at = time.monotonic()
+            found = await self.ask(query, names)
+            self.last.update(found)
+            older = {name for verdicts in found.values() for name, each in verdicts.items() if each.is_older}
+            for name in sorted(older - self._warned):
+                self.show(f"warning: {name} {OLDER}")
+            self._warned |= older
+            if problems := {name: missing for name, each in found.items() if (missing := judge(each, asked_at))}:
+                raise WaitError(problems)
+
+        await self.until(attempt, within_s)

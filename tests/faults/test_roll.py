@@ -56,7 +56,7 @@ async def clients(cluster: LocalCluster) -> AsyncIterator[None]:
 async def roll(cluster: LocalCluster, *arguments: str) -> CommandResult:
     """Run the command, and print its report."""
     environ = cluster.node_environment(cluster.node("balancer"))
-    done = await run(rosterd_command("roll", *arguments), environ, ROLL_WITHIN_S)
+    done = await run(rosterd_command("roll", "--watch=0", *arguments), environ, ROLL_WITHIN_S)
     sys.stdout.write(done.stderr)
     return done
 

@@ -22,6 +22,7 @@ from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.reconcile.report import Report
 from rosterd.settings import ServiceSettings
+from rosterd_node.tags import is_unhealthy
 
 MAX_SPREAD: Final = 1.5
 """`spread-checks` lengthens the interval between two checks by at most 50 %."""
@@ -161,6 +162,8 @@ def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, tim
 def _not_back(report: Report, stat: ServerStat) -> str:
     server = report.decided.lines[stat.service][stat.name]
     member = report.table.entries[stat.name].subject
+    if isinstance(member, Member) and is_unhealthy(member.tags):
+        return "Docker's HEALTHCHECK calls it unhealthy"
     if isinstance(member, Member) and (state := member.tags_for(stat.service).state) is not AdminState.READY:
         return f"its state is {state.value}"
     if server.is_by_hand:

@@ -90,11 +90,12 @@ class _App(click.Group):
 
 
 class _WaitCommand(click.Command):
-    """A command with `--wait [SECONDS]`. click's optional values would take the node of `--wait web1` as one."""
+    """A command with `--wait [SECONDS]` or `--watch [SECONDS]`. click would take `web1` in `--wait web1` as one."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         pairs = zip(args, [*args[1:], ""], strict=False)
-        words = [f"--wait={NO_SECONDS}" if word == "--wait" and not _is_number(then) else word for word, then in pairs]
+        bare = "--wait", "--watch"
+        words = [f"{word}={NO_SECONDS}" if word in bare and not _is_number(then) else word for word, then in pairs]
         return super().parse_args(ctx, words)
 
 
@@ -363,9 +364,7 @@ def drain(
         nodes.refuse_unknown_services(settings, names)
         nodes.refuse_last(settings, names)
     show = output.print_json if as_json else output.print_states
-    nodes.set_state(settings, names, "drain", response_s, show, reason)
-    if wait_s:
-        nodes.wait_idle(settings, names, wait_s, skipped, close=close)
+    nodes.StateCommand(settings, response_s, wait_s, skipped, show, reason).drain(names, close=close)
     return 0
 
 
@@ -398,6 +397,14 @@ def maint(
 @_settings
 @_timeout
 @_wait
+@click.option(
+    "--watch",
+    "watch_s",
+    type=_Seconds(0),
+    default=0.0,
+    metavar="[SECONDS]",
+    help="With --wait: compare real requests as `rosterd watch` does, and drain the nodes again if they are worse",
+)
 @_skip
 @_reason
 @_json
@@ -407,6 +414,7 @@ def ready(
     settings: Path | None,
     timeout: float | None,
     wait: float,
+    watch_s: float,
     skipped: tuple[str, ...],
     reason: str,
     as_json: bool,
@@ -415,19 +423,41 @@ def ready(
 
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes one service only. With `--wait`, return when
     the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
-    slow start is over.
+    slow start is over. Its time is added to the wait.
     """
     from rosterd.cli import nodes, output
 
     response_s, wait_s = _timeouts(timeout, wait)
+    if watch_s and not wait_s:
+        raise click.UsageError("--watch needs --wait")
     show = output.print_json if as_json else output.print_states
     nodes.refuse_unknown_services(settings, names)
-    set_ready = partial(nodes.set_state, settings, names, "ready", response_s, show, reason)
-    if wait_s:
-        nodes.ready_and_wait(settings, names, wait_s, skipped, set_ready)
-    else:
-        set_ready()
+    command = nodes.StateCommand(settings, response_s, wait_s, skipped, show, reason)
+    command.ready(names, None if watch_s == NO_SECONDS else watch_s)
     return 0
+
+
+_WATCH_DEFAULT: Final = "[default: 60, and at most 10 with too little traffic]"
+
+
+@app.listed(DEPLOY, "Tell whether nodes fail more requests than the others.", click.Command)
+@_nodes
+@_settings
+@_seconds("--timeout", type=_Seconds(1), help=f"Longest time to watch {_WATCH_DEFAULT}")
+@_skip
+@_json
+def watch(
+    *, names: tuple[str, ...], settings: Path | None, timeout: float | None, skipped: tuple[str, ...], as_json: bool
+) -> int:
+    """Compare the errors of nodes with those of the other servers of their services, on all balancers; change nothing.
+
+    An error is a 5xx response or a broken connection. The command ends as soon as it can tell. Exit code 0 if the nodes
+    are not worse, 1 if they are, 14 with too little traffic, and 10 if a node is unknown or a balancer does not report.
+    """
+    from rosterd.cli import nodes, output
+
+    nodes.refuse_unknown_services(settings, names)
+    return nodes.watch(settings, names, timeout, skipped, output.print_json if as_json else None)
 
 
 @app.listed(DEPLOY, "Rolling restart: drain each node and run a command for it.", click.Command)
@@ -444,6 +474,9 @@ def ready(
     default=WAIT_S,
     help="Time for a node to become idle, and again for each step of its return; slow start is added",
 )
+@_seconds(
+    "--watch", "watch_s", type=_Seconds(0), help=f"Time to watch each node's requests; 0 skips it {_WATCH_DEFAULT}"
+)
 @_seconds("--command-timeout", type=_Seconds(1), default=600.0, help="Time for each run of the command")
 @_skip
 @_close
@@ -456,6 +489,7 @@ def roll(
     after: str,
     at_most: int,
     wait: float,
+    watch_s: float | None,
     command_timeout: float,
     skipped: tuple[str, ...],
     close: bool,
@@ -464,12 +498,13 @@ def roll(
     """Run COMMAND for one node after the other, while the node is drained; {} in COMMAND is the node's name.
 
     Each node is drained, its requests finish, the command runs, and the node returns. The next one follows when it is
-    back on every balancer. The first node that does not return stops the rolling restart.
+    back on every balancer. The first node that does not return, or fails more requests than the rest, stops the
+    rolling restart.
     """
     from rosterd.cli.roll import Roll, roll_over
 
     tags = {tag: value for tag, _, value in (text.partition("=") for text in match or ["role=backend"])}
-    steps = Roll(command, tags, after, at_most, wait, command_timeout, close)
+    steps = Roll(command, tags, after, at_most, wait, command_timeout, close, watch_s)
     roll_over(settings, steps, skipped, is_dry_run=dry_run)
     return 0
 

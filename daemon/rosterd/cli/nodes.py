@@ -1,7 +1,7 @@
-"""`rosterd drain`, `maint` and `ready`: set the state of nodes over Serf, and wait until they are idle or back.
+"""`rosterd drain`, `maint`, `ready` and `watch`: set the state of nodes over Serf, and wait for the balancers.
 
-The daemons only follow the nodes' tags. Each balancer gives its own verdict on a node (`api/node_use.py`);
-`serf/server_use_query.py` says how the verdicts are combined.
+The daemons only follow the nodes' tags. Each balancer gives its own verdict on a node (`api/node_use.py`). The wait
+for these and the order of the steps are those of `rosterd_node`.
 """
 
 from __future__ import annotations
@@ -12,16 +12,17 @@ import os
 import pwd
 import sys
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import partial
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from rosterd.api.node_states import last_servers, refusals, states_answer
 from rosterd.cli.queries import Show, ask_daemon
+from rosterd.cli.watch import Watch
 from rosterd.errors import (
     DaemonUnreachable,
+    NodeError,
     NodeInUse,
     NodeIsLast,
     NodeUnknown,
@@ -32,31 +33,18 @@ from rosterd.errors import (
 from rosterd.escaping import escaped
 from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import AdminState, MemberRecord
-from rosterd.model.member import ServerUse
 from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import ask_balancers, members, send_event
-from rosterd.serf.server_use_query import CLOSE, QUERY, OlderUse, Response, Unknown, payload_for, use_in
+from rosterd.serf.server_use_query import payload_for
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
 from rosterd.settings import SerfSettings, load
-
-INTERVAL_S = 0.5
-"""Time between two rounds of queries."""
+from rosterd_node.deploy import Deploy, WorseError
+from rosterd_node.verdicts import CLOSE, LOST, QUERY, SILENT, Verdict, Waiter, WaitError, verdict_in
 
 ANSWER_WITHIN_S = 2.0
 """How long the balancers may take to answer one query."""
-
-SETTLE_S = 10.0
-"""How long to retry when only responses are missing; they can be lost."""
-
-SILENT = Unknown("it does not respond: its rosterd is stopped or too old")
-LOST = Unknown("its Serf agent has failed, and its HAProxy may still send requests")
-NOT_SERVED = "does not serve it yet (if it has no service for this node: --skip-balancer)"
-OLDER = (
-    "runs rosterd 0.1.0, which reports neither new health checks nor idle connections to an old worker: "
-    "its response is used as it is; upgrade it"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,139 +55,62 @@ class AgentAccess:
     auth_key: str | None
 
 
-ShowLine: TypeAlias = Callable[[str], None]
+class Cluster:
+    """The nodes and balancers behind an agent. Balancers in `skipped` are ignored while they give no verdict."""
 
-_Judge: TypeAlias = Callable[[ServerUse | OlderUse, bool], str]
-"""Returns what is missing by the response of one balancer, which may be skipped; empty if nothing is."""
-
-
-@dataclass(slots=True)
-class Waiter:
-    """Polls the balancers about nodes. Balancers in `skipped` are ignored while they give no verdict.
-
-    Each wait raises NodeInUse when it times out, with a line for each node that says what is missing where.
-    """
-
-    agent: AgentAccess
-    show_line: ShowLine
-    skipped: Collection[str] = ()
-    uses: dict[str, list[Response]] = field(default_factory=dict)
-    """The last responses about each name."""
-    _found: dict[str, Node] = field(default_factory=dict)
-    _warned: set[str] = field(default_factory=set)
+    def __init__(self, agent: AgentAccess, show: Callable[[str], None], skipped: Collection[str] = ()) -> None:
+        self.agent = agent
+        self.waiter = Waiter(self._verdicts, show, skipped, (SerfUnreachable, NodeUnknown))
+        self._found: dict[str, Node] = {}
 
     async def joined(self, names: Sequence[str], within_s: float) -> tuple[Node, ...]:
         """Wait until each name is that of one alive node, and return the nodes."""
         found: list[Node] = []
 
-        async def problems() -> list[str]:
-            try:
-                found.extend(find(nodes_of(await members(self.agent.address, self.agent.auth_key)), names))
-            except NodeUnknown as error:
-                return str(error).splitlines()
-            return []
+        async def attempt() -> None:
+            found.extend(find(nodes_of(await self._members()), names))
 
-        await self._until(problems, within_s)
+        await self.waiter.until(attempt, lambda: within_s)
         return tuple(found)
 
-    async def known(self, names: Sequence[str]) -> None:
-        """Wait until every balancer gives a verdict on the nodes, whichever it is."""
-        await self._until(partial(self._problems, names, lambda *_: ""), SETTLE_S)
+    def watch(self, limit_s: float | None, tests: int = 1) -> Watch:
+        async def balancers() -> Sequence[Node]:
+            return _balancers(await self._members())
 
-    async def idle(self, names: Sequence[str], within_s: float, *, close: bool = False) -> None:
-        """Wait until the nodes are idle; with `close`, close the connections that are left when the time is over."""
-        problems = partial(self._problems, names, lambda use, _: use.not_idle, may_be_gone=True)
-        try:
-            await self._until(problems, within_s)
-        except NodeInUse:
-            if not close:
-                raise
-            self.show_line(f"{', '.join(names)}: closing the connections that are left")
-            await self._until(partial(problems, query=CLOSE), SETTLE_S)
+        return Watch(self.agent.address, self.agent.auth_key, balancers, self.waiter.skipped, limit_s, tests)
 
-    async def back(self, names: Sequence[str], since: float, within_s: float, *, drained: bool = False) -> None:
-        """Wait until the nodes are back, by health checks that began after `since` on the event loop's clock.
+    async def set_state(self, names: Sequence[str], state: AdminState, timeouts: ChangeTimeouts) -> None:
+        outcomes = await change_state(self.agent.address, self.agent.auth_key, names, state, timeouts)
+        if problems := refusals(outcomes, state):
+            raise NodeUnmoved("\n".join(problems))
 
-        For nodes that are still `drained`, only the health checks count.
-        """
+    async def _members(self) -> Sequence[MemberRecord]:
+        return await members(self.agent.address, self.agent.auth_key)
 
-        async def problems() -> list[str]:
-            elapsed_s = asyncio.get_running_loop().time() - since
-            found = await self._problems(names, partial(_not_back, elapsed_s=elapsed_s, drained=drained))
-            unserved = (name for name in names if not self.has_service(name))
-            return found or [f"{name}: no balancer has a service in which it is ready" for name in unserved]
-
-        await self._until(problems, within_s)
-
-    def has_service(self, name: str) -> bool:
-        """Return whether a balancer had a service for the node in the last responses, or may have and cannot tell."""
-        return any(not isinstance(use, ServerUse) or use.services for use in self.uses[name])
-
-    async def _until(self, find_problems: Callable[[], Awaitable[list[str]]], within_s: float) -> None:
-        clock = asyncio.get_running_loop().time
-        give_up_at = clock() + within_s
-        shown: list[str] = []
-        while True:
-            try:
-                problems = await find_problems()
-            except SerfUnreachable as error:  # the agent may be restarting
-                if clock() >= give_up_at:
-                    raise
-                problems = [f"Serf agent: {error}"]
-            if not problems:
-                return
-            if clock() >= give_up_at:
-                raise NodeInUse("\n".join(problems))
-            if problems != shown:
-                for line in problems:
-                    self.show_line(line)
-                shown = problems
-            await asyncio.sleep(min(INTERVAL_S, give_up_at - clock()))
-
-    async def _problems(
-        self, names: Sequence[str], judge: _Judge, *, query: str = QUERY, may_be_gone: bool = False
-    ) -> list[str]:
-        records = await members(self.agent.address, self.agent.auth_key)
+    async def _verdicts(self, query: str, names: Sequence[str]) -> Mapping[str, Mapping[str, Verdict]]:
+        records = await self._members()
         nodes, balancers = nodes_of(records), _balancers(records)
-        if not balancers:
-            return [f"no alive member has the tag role={ROLE}, so it is not known which requests are left"]
-        alive = [each.name for each in balancers if each.is_alive]
-        problems = []
-        for name in names:
-            try:
-                (self._found[name],) = find(nodes, [name])
-            except NodeUnknown as error:
-                if not (may_be_gone and name in self._found):
-                    problems.append(f"{name}: {error}")
-                    continue
-            node = self._found[name]
-            responses = await self._ask(query, node, alive)
-            if query == CLOSE and (silent := [each for each in alive if each not in responses]):  # as 0.1.0 is
-                responses = {**await self._ask(QUERY, node, silent), **responses}
-            uses = self.uses[name] = [
-                use_in(responses[each.name]) if each.name in responses else SILENT if each.is_alive else LOST
-                for each in balancers
-            ]
-            if missing := "; ".join(self._missing(balancers, uses, judge)):
-                problems.append(f"{node.path}: {missing}")
-        return problems
+        return {name: await self._ask(query, self._node(nodes, name), balancers) for name in names}
 
-    async def _ask(self, query: str, node: Node, balancers: Sequence[str]) -> Mapping[str, bytes]:
-        payload = payload_for(node.name, node.services)
-        return await ask_balancers(self.agent.address, self.agent.auth_key, query, payload, balancers, ANSWER_WITHIN_S)
+    def _node(self, nodes: Sequence[Node], name: str) -> Node:
+        """Return the node of a name. One that has gone meanwhile may still have requests."""
+        known = self._found.get(name)
+        if known is None or any(each.is_alive and each.node == known.node for each in nodes):
+            (self._found[name],) = find(nodes, [name])
+        return self._found[name]
 
-    def _missing(self, balancers: Sequence[Node], uses: Sequence[Response], judge: _Judge) -> Iterator[str]:
-        for balancer, use in zip(balancers, uses, strict=True):
-            name = balancer.node
-            is_skipped = name in self.skipped or balancer.name in self.skipped
-            if isinstance(use, OlderUse) and name not in self._warned:
-                self._warned.add(name)
-                self.show_line(f"warning: {name} {OLDER}")
-            if isinstance(use, Unknown):
-                if not is_skipped:
-                    yield f"{name}: unknown, since {use.why} (to continue without it: --skip-balancer {name})"
-            elif missing := judge(use, is_skipped):
-                yield f"{name}: {missing}"
+    async def _ask(self, query: str, node: Node, balancers: Sequence[Node]) -> Mapping[str, Verdict]:
+        address, key, payload = self.agent.address, self.agent.auth_key, payload_for(node.name, node.services)
+        responses: dict[str, bytes] = {}
+        for name in (CLOSE, QUERY) if query == CLOSE else (QUERY,):  # 0.1.0 does not respond to the first
+            if silent := [each.name for each in balancers if each.is_alive and each.name not in responses]:
+                responses |= await ask_balancers(address, key, name, payload, silent, ANSWER_WITHIN_S)
+        found: dict[str, Verdict] = {}
+        for each in balancers:
+            label = each.name if each.node in found or each.name in self.waiter.skipped else each.node
+            missing = SILENT if each.is_alive else LOST
+            found[label] = verdict_in(responses[each.name]) if each.name in responses else missing
+        return found
 
 
 def _balancers(records: Sequence[MemberRecord]) -> tuple[Node, ...]:
@@ -207,11 +118,15 @@ def _balancers(records: Sequence[MemberRecord]) -> tuple[Node, ...]:
     return (*(node for node in nodes_of(found) if node.is_alive), *nodes_of(lost_balancers(found)))
 
 
-def _not_back(use: ServerUse | OlderUse, is_skipped: bool, /, *, elapsed_s: float, drained: bool) -> str:  # noqa: FBT001
-    if isinstance(use, OlderUse):
-        return "" if use.serves or drained or is_skipped else NOT_SERVED
-    reason = use.unhealthy if drained else use.not_back
-    return reason or ("waiting for a new health check" if use.checked_s > elapsed_s else "")
+@contextlib.contextmanager
+def node_errors() -> Iterator[None]:
+    """Convert the errors of `rosterd_node` to those of the commands."""
+    try:
+        yield
+    except WaitError as error:
+        raise NodeInUse(str(error)) from None
+    except WorseError as error:
+        raise NodeUnmoved(str(error)) from None
 
 
 async def announce_act(agent: AgentAccess, act: str, reason: str) -> None:
@@ -242,33 +157,78 @@ def refuse_last(settings_file: Path | None, names: Sequence[str]) -> None:
             raise NodeIsLast("\n".join(lines))
 
 
-def wait_idle(
-    settings_file: Path | None, names: Sequence[str], within_s: float, skipped: Sequence[str], *, close: bool
-) -> None:
-    """Wait until the nodes are idle on every balancer. Raises NodeInUse."""
-    asyncio.run(waiter_for(settings_file, skipped).idle(names, within_s, close=close))
+@dataclass(frozen=True, slots=True)
+class StateCommand:
+    """`drain` or `ready` with its options. Nodes have `response_s` to respond; a `wait_s` of 0 does not wait."""
+
+    settings_file: Path | None
+    response_s: float
+    wait_s: float
+    skipped: Sequence[str]
+    show: Show
+    reason: str
+
+    def drain(self, names: Sequence[str], *, close: bool) -> None:
+        cluster = cluster_for(self.settings_file, self.skipped)
+        deploy = Deploy(cluster.waiter, self._drain, self._ready, self.wait_s)
+        with node_errors():
+            asyncio.run(deploy.take_out(names, close=close) if self.wait_s else self._drain(names))
+
+    def ready(self, names: Sequence[str], watch_s: float | None) -> None:
+        """With a wait, the nodes may still have to join. A `watch_s` of 0 does not watch, and None is the default."""
+        cluster, began_at = cluster_for(self.settings_file, self.skipped), time.monotonic()
+
+        async def ready(names: Sequence[str]) -> None:
+            await cluster.joined(names, self.wait_s)
+            await self._ready(names)
+
+        async def drain(names: Sequence[str]) -> None:
+            """Drain each node that can be: another may not have joined yet."""
+            timeouts = ChangeTimeouts(ANSWER_WITHIN_S, self.response_s)
+            changes = (cluster.set_state([name], AdminState.DRAIN, timeouts) for name in names)
+            for name, error in zip(names, await asyncio.gather(*changes, return_exceptions=True), strict=True):
+                if isinstance(error, NodeError | SerfError):
+                    _show_line(f"warning: {name} is not drained: {error}")
+                elif error:
+                    raise error
+                else:
+                    _show_line(f"{name} is drained, until `rosterd ready {name}`")
+            await announce_act(cluster.agent, f"drain {' '.join(names)}", "worse than the other servers")
+
+        deploy, watch = Deploy(cluster.waiter, drain, ready, self.wait_s), cluster.watch(watch_s)
+        with node_errors():
+            asyncio.run(
+                deploy.put_in(names, began_at, None if watch_s == 0 else watch) if self.wait_s else self._ready(names)
+            )
+
+    async def _drain(self, names: Sequence[str]) -> None:
+        await _set_state(self.settings_file, names, "drain", self.response_s, self.show, self.reason)
+
+    async def _ready(self, names: Sequence[str]) -> None:
+        await _set_state(self.settings_file, names, "ready", self.response_s, self.show, self.reason)
 
 
-def ready_and_wait(
-    settings_file: Path | None,
-    names: Sequence[str],
-    within_s: float,
-    skipped: Sequence[str],
-    set_ready: Callable[[], None],
-) -> None:
-    """Wait for the nodes to join, call `set_ready`, and wait until they are back. Raises NodeInUse."""
-    waiter, began_at = waiter_for(settings_file, skipped), time.monotonic()
-    asyncio.run(waiter.joined(names, within_s))
-    set_ready()
-    asyncio.run(waiter.back(names, began_at, began_at + within_s - time.monotonic()))
+def watch(
+    settings_file: Path | None, names: Sequence[str], limit_s: float | None, skipped: Sequence[str], show: Show | None
+) -> int:
+    """Print whether the nodes are worse than the other servers, as a line or by `show`; return the exit code."""
+    cluster = cluster_for(settings_file, skipped)
+    asyncio.run(cluster.joined(names, 0))
+    seen = asyncio.run(cluster.watch(limit_s).run(names))
+    if show:
+        show({"nodes": list(names), **seen.as_json()})
+    else:
+        sys.stdout.write(f"{', '.join(names)}: {seen}\n")
+    seen.require_verdict()
+    return int(seen.is_worse)
 
 
 def status_and_members(settings_file: Path | None) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
     return ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
 
 
-def waiter_for(settings_file: Path | None, skipped: Sequence[str]) -> Waiter:
-    return Waiter(_agent(load(settings_file).serf), _show_line, skipped)
+def cluster_for(settings_file: Path | None, skipped: Sequence[str]) -> Cluster:
+    return Cluster(_agent(load(settings_file).serf), _show_line, skipped)
 
 
 def _agent(serf: SerfSettings) -> AgentAccess:
@@ -298,14 +258,20 @@ def set_state(
         NodeUnknown: no alive node has one of the names, or several have it; no node was changed.
         NodeUnmoved: at least one node does not have the state; the others have it.
     """
+    asyncio.run(_set_state(settings_file, names, word, within_s, show, reason))
+
+
+async def _set_state(
+    settings_file: Path | None, names: Sequence[str], word: str, within_s: float, show: Show, reason: str
+) -> None:
     serf, state = load(settings_file).serf, AdminState(word)
     agent, timeouts = _agent(serf), ChangeTimeouts(serf.request_timeout_s, within_s)
-    outcomes = asyncio.run(change_state(agent.address, agent.auth_key, names, state, timeouts))
-    asyncio.run(announce_act(agent, f"{word} {' '.join(names)}", reason))
+    outcomes = await change_state(agent.address, agent.auth_key, names, state, timeouts)
+    await announce_act(agent, f"{word} {' '.join(names)}", reason)
     show(states_answer(outcomes, state))
     whole = [each for each in outcomes if not each.node.services and not isinstance(each, NotShown)]
     if state is AdminState.DRAIN:
-        asyncio.run(_keep_drained(agent, [each.node.node for each in whole if not isinstance(each, Shown)]))
+        await _keep_drained(agent, [each.node.node for each in whole if not isinstance(each, Shown)])
     for node in (each.node for each in whole if state is AdminState.READY):
         for service, other in node.service_states.items():
             if other != state.value:

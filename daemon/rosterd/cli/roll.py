@@ -1,13 +1,14 @@
 """`rosterd roll`: runs a command for each node of a group, while the node is out of the traffic.
 
-For each node, or each few (`at_most`): drain, wait until it is idle, run the command, wait until it is healthy, end the
-drain, and wait until it is back. Rules:
+Each node, or each few (`at_most`), passes the sequence of `rosterd_node/deploy.py`, with the command as its update.
+Rules:
 
 - Nothing is changed unless `_check` passes and no other roll has the nodes. That is all that a dry run does;
   without the daemon, it leaves out the checks that need one.
 - The first node that does not come back stops the roll. The nodes behind it are not touched.
 - Each service keeps at least `min_servers` good servers, and at least one: else the roll does not begin a node.
 - A node whose command or health check fails stays drained. Others that were out with it return.
+- Nodes that are worse than the rest are drained again. All watches of a roll share one chance of a false alarm.
 - The roll ends only its own drain. A node keeps a state that it had before, or that an operator sets meanwhile.
 - Ctrl-C, SIGTERM, and a terminal that goes away stop the roll behind the nodes that it has begun; a second signal
   stops it at once, and these nodes stay as they are.
@@ -22,21 +23,26 @@ import os
 import shutil
 import signal
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from math import ceil
 from pathlib import Path
 from typing import Any
 
-from rosterd.api.node_states import refusals, too_few_left
-from rosterd.cli.nodes import INTERVAL_S, AgentAccess, Waiter, announce_act, status_and_members, waiter_for
+from rosterd.api.node_states import too_few_left
+from rosterd.cli.nodes import AgentAccess, Cluster, announce_act, cluster_for, node_errors, status_and_members
+from rosterd.cli.watch import Watch
 from rosterd.errors import DaemonUnreachable, NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
 from rosterd.members.validation import parse_member, parse_status
 from rosterd.model import AdminState, Member, Status
 from rosterd.serf.node_names import Node
 from rosterd.serf.roll_lock import refuse_other_roll, roll_lock
 from rosterd.serf.rpc import members
-from rosterd.serf.state_change import ChangeTimeouts, change_state
+from rosterd.serf.state_change import ChangeTimeouts
+from rosterd_node.deploy import Deploy, WorseError
+from rosterd_node.verdicts import INTERVAL_S, WaitError, has_no_service
 
 PLACE = "{}"
 """Stands for the node's name in the command."""
@@ -55,7 +61,7 @@ class Roll:
     """A rolling restart of the nodes with the tags `match` whose names come after `after`, `at_most` at a time.
 
     `wait_s` limits each wait, plus slow start; with `close`, connections that outlast it are closed. `command_s`
-    limits the command.
+    limits the command. `watch_s` limits each watch: 0 for none, None for the default.
     """
 
     command: tuple[str, ...]
@@ -65,6 +71,7 @@ class Roll:
     wait_s: float
     command_s: float
     close: bool = False
+    watch_s: float | None = None
 
     def groups(self, nodes: Sequence[str]) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
         """Yield, for each batch, the nodes that are done before it and the batch itself."""
@@ -74,8 +81,9 @@ class Roll:
 
 def roll_over(settings_file: Path | None, roll: Roll, skipped: Sequence[str], *, is_dry_run: bool) -> None:
     """Run the command for each node while it is out of the traffic. Raises a NodeError if the roll stops."""
-    waiter, read_state = waiter_for(settings_file, skipped), partial(status_and_members, settings_file)
-    asyncio.run(dry_run(roll, waiter, read_state, _show_nodes) if is_dry_run else carry_out(roll, waiter, read_state))
+    cluster, read = cluster_for(settings_file, skipped), partial(status_and_members, settings_file)
+    with node_errors():
+        asyncio.run(dry_run(roll, cluster, read, _show_nodes) if is_dry_run else carry_out(roll, cluster, read))
 
 
 def _show_nodes(nodes: Sequence[str]) -> None:
@@ -84,27 +92,29 @@ def _show_nodes(nodes: Sequence[str]) -> None:
 
 
 async def dry_run(
-    roll: Roll, waiter: Waiter, read_state: ReadState, show_nodes: Callable[[Sequence[str]], None]
+    roll: Roll, cluster: Cluster, read_state: ReadState, show_nodes: Callable[[Sequence[str]], None]
 ) -> None:
     """Show the nodes in their order, and raise what the roll would raise before it changes anything."""
-    nodes = tuple(await _nodes(roll, waiter.agent))
+    nodes = tuple(await _nodes(roll, cluster.agent))
     show_nodes(nodes)
-    await refuse_other_roll(waiter.agent.address, waiter.agent.auth_key, roll.match)
+    await refuse_other_roll(cluster.agent.address, cluster.agent.auth_key, roll.match)
     try:
-        await _check(roll, nodes, waiter, read_state)
+        await _check(roll, nodes, cluster, read_state)
     except DaemonUnreachable as error:
-        waiter.show_line(f"warning: {error}")
-        waiter.show_line("warning: not checked: whether each service keeps enough servers, and each balancer responds")
+        cluster.waiter.show(f"warning: {error}")
+        cluster.waiter.show(
+            "warning: not checked: whether each service keeps enough servers, and each balancer responds"
+        )
 
 
-async def carry_out(roll: Roll, waiter: Waiter, read_state: ReadState) -> None:
+async def carry_out(roll: Roll, cluster: Cluster, read_state: ReadState) -> None:
     """Roll over the nodes.
 
     Raises:
         RollStopped: a node did not return, the daemon or the agent is unreachable, or a signal came; the text names
             the node to continue after.
     """
-    agent = waiter.agent
+    agent = cluster.agent
     found = await _nodes(roll, agent)
     nodes = tuple(found)
 
@@ -112,15 +122,16 @@ async def carry_out(roll: Roll, waiter: Waiter, read_state: ReadState) -> None:
         return any(_matches(member, match) for member in found.values())
 
     async with roll_lock(agent.address, agent.auth_key, roll.match, overlaps, f"process {os.getpid()}") as kept:
-        await _check(roll, nodes, waiter, read_state)
+        await _check(roll, nodes, cluster, read_state)
         await announce_act(agent, f"roll {len(nodes)} nodes: {' '.join(roll.command)}", "")
         with _stop_signals() as stop:
             for done, group in roll.groups(nodes):
                 if stop.is_set():
                     raise RollStopped(_progress("stopped by a signal", done, nodes))
+                watch = None if roll.watch_s == 0 else cluster.watch(roll.watch_s, ceil(len(nodes) / roll.at_most))
                 try:
-                    await _restart(roll, group, waiter, read_state, kept)
-                except RosterdError as error:
+                    await _restart(roll, group, cluster, read_state, kept, watch)
+                except (RosterdError, WaitError) as error:
                     prefix = f"{', '.join(group)}: "
                     raise RollStopped(_progress(prefix + str(error).removeprefix(prefix), done, nodes)) from error
                 except asyncio.CancelledError:
@@ -143,17 +154,17 @@ async def _nodes(roll: Roll, agent: AgentAccess) -> Mapping[str, Member]:
     return {node: found[node] for node in sorted(found) if node > roll.after}
 
 
-async def _check(roll: Roll, nodes: Sequence[str], waiter: Waiter, read_state: ReadState) -> None:
+async def _check(roll: Roll, nodes: Sequence[str], cluster: Cluster, read_state: ReadState) -> None:
     """Raise a NodeError for what is known beforehand to stop the roll."""
     for node in nodes:
         if not shutil.which(program := roll.command[0].replace(PLACE, node)):
             raise _refusal([node], [f"the command cannot be run: {program}: no such program"])
-    await waiter.joined(nodes, 0)
+    await cluster.joined(nodes, 0)
     status, table = await asyncio.to_thread(read_state)
     for done, group in roll.groups(nodes):
         if problems := too_few_left(status, table, group, done):
             raise _refusal(group, problems)
-    await waiter.known(nodes[:1])
+    await cluster.waiter.known(nodes[:1])
 
 
 def _refusal(group: Sequence[str], problems: Sequence[str]) -> RollStopped:
@@ -169,59 +180,91 @@ def _may_be_drained(group: Sequence[str]) -> str:
     return f"{', '.join(group)} may be drained, until `rosterd ready {' '.join(group)}`"
 
 
-async def _restart(roll: Roll, group: Sequence[str], waiter: Waiter, read_state: ReadState, kept: set[str]) -> None:
+async def _restart(
+    roll: Roll, group: Sequence[str], cluster: Cluster, read_state: ReadState, kept: set[str], watch: Watch | None
+) -> None:
     """Take these nodes out, run the command for each, and bring back those that no operator has drained (`kept`)."""
-    clock = asyncio.get_running_loop().time
-    began_at = clock()
+    waiter, began_at = cluster.waiter, time.monotonic()
     await waiter.known(group)
     if problems := too_few_left(*await asyncio.to_thread(read_state), group):
         raise NodeUnmoved("\n".join(problems))
     kept.difference_update(group)
-    before = dict(zip(group, await waiter.joined(group, 0), strict=True))
-    ours = [name for name, node in before.items() if node.shows(AdminState.READY, ())]
-    served = {name for name in group if waiter.has_service(name)}
-    slow_start_s = max(getattr(use, "slow_start_s", 0.0) for name in group for use in waiter.uses[name])
+    before = dict(zip(group, await cluster.joined(group, 0), strict=True))
+    served = {name for name in group if not has_no_service(waiter.last[name])}
+    batch = _Batch(roll, cluster, before, served, kept)
+    try:
+        await batch.deploy.take_out(group, close=roll.close)
+    except (RosterdError, WaitError) as error:
+        raise NodeUnmoved(f"{error}\n{_may_be_drained(batch.ours)}" if batch.ours else str(error)) from error
+    waiter.show(f"{', '.join(group)}: out of the traffic")
+    failures = await asyncio.gather(*map(batch.update, group))
+    # They return together: one that came back earlier would count among the old servers of the others.
+    updated = [name for name, failure in zip(group, failures, strict=True) if not failure]
+    if problems := list(filter(None, [*failures, await batch.bring_back(updated, watch, began_at)])):
+        raise NodeUnmoved("\n".join(problems))
 
-    async def run_and_return(name: str) -> str:
+
+class _Batch:
+    """Nodes that are out at the same time, as they were `before`. Only those that are `served` have health checks."""
+
+    def __init__(
+        self, roll: Roll, cluster: Cluster, before: Mapping[str, Node], served: set[str], kept: set[str]
+    ) -> None:
+        self.ours = [name for name, node in before.items() if node.shows(AdminState.READY, ())]
+        """The nodes that the roll drains."""
+        self.deploy = Deploy(cluster.waiter, self._drain, partial(_end_drain, roll, cluster), roll.wait_s)
+        self._roll, self._cluster, self._before, self._served, self._kept = roll, cluster, before, served, kept
+        self._updated_at: list[float] = []
+
+    async def update(self, name: str) -> str:
+        """Run the command and wait for a health check; return why that failed."""
+        roll, cluster = self._roll, self._cluster
         if failure := await _run(roll, name):
-            return f"{failure}; it stays drained, until `rosterd ready {name}`" if name in ours else failure
-        ended_at = clock()
+            return f"{failure}; it stays drained, until `rosterd ready {name}`" if name in self.ours else failure
+        self._updated_at.append(since := time.monotonic())
         try:
-            await _restore_states(before[name], roll, waiter)
-            if name in served and await _state(name, roll, waiter) != AdminState.MAINT.value:
-                await waiter.back([name], ended_at, roll.wait_s, drained=True)
-            state = await _state(name, roll, waiter)
-            if name not in ours or name in kept or state == AdminState.MAINT.value:
-                waiter.show_line(f"{name}: keeps its state {state}, until `rosterd ready {name}`")
-                return ""
-            await _end_drain(name, roll, waiter.agent)
-        except RosterdError as error:
+            await _restore_states(self._before[name], roll, cluster)
+            if name in self._served and await _state(name, roll, cluster) != AdminState.MAINT.value:
+                await self.deploy.check([name], since)
+        except (RosterdError, WaitError) as error:
             return f"{error}\n{_may_be_drained([name])}"
-        try:
-            await waiter.back([name] if name in served else [], ended_at, roll.wait_s + slow_start_s)
-        except RosterdError as error:
-            return str(error)
-        waiter.show_line(f"{name}: back after {clock() - began_at:.0f} s")
         return ""
 
-    try:
-        await _set_state(ours, waiter.agent, AdminState.DRAIN)
-        await waiter.idle(group, roll.wait_s, close=roll.close)
-    except RosterdError as error:
-        raise NodeUnmoved(f"{error}\n{_may_be_drained(ours)}" if ours else str(error)) from error
-    waiter.show_line(f"{', '.join(group)}: out of the traffic")
-    if failures := list(filter(None, await asyncio.gather(*map(run_and_return, group)))):
-        raise NodeUnmoved("\n".join(failures))
+    async def bring_back(self, names: Sequence[str], watch: Watch | None, began_at: float) -> str:
+        """Return the nodes to service, and why that failed."""
+        try:
+            names = [name for name in names if await self._returns(name)]
+            await self.deploy.ready([name for name in names if name not in self._served])
+            if names_served := [name for name in names if name in self._served]:
+                await self.deploy.put_in(names_served, min(self._updated_at), watch)
+        except WorseError as error:
+            return f"{error}\ndrained again, until `rosterd ready {' '.join(names_served)}`"
+        except WaitError as error:
+            return str(error)
+        except RosterdError as error:
+            return f"{error}\n{_may_be_drained(names)}"
+        for name in names:
+            self._cluster.waiter.show(f"{name}: back after {time.monotonic() - began_at:.0f} s")
+        return ""
+
+    async def _returns(self, name: str) -> bool:
+        state = await _state(name, self._roll, self._cluster)
+        if stays := name not in self.ours or name in self._kept or state == AdminState.MAINT.value:
+            self._cluster.waiter.show(f"{name}: keeps its state {state}, until `rosterd ready {name}`")
+        return not stays
+
+    async def _drain(self, names: Sequence[str]) -> None:
+        await self._cluster.set_state([name for name in names if name in self.ours], AdminState.DRAIN, TIMEOUTS)
 
 
-async def _state(name: str, roll: Roll, waiter: Waiter) -> str:
-    (node,) = await waiter.joined([name], roll.wait_s)
+async def _state(name: str, roll: Roll, cluster: Cluster) -> str:
+    (node,) = await cluster.joined([name], roll.wait_s)
     return node.state
 
 
-async def _restore_states(before: Node, roll: Roll, waiter: Waiter) -> None:
+async def _restore_states(before: Node, roll: Roll, cluster: Cluster) -> None:
     """Give a node the states that it had before the roll, if the command restarted its agent without them."""
-    (now,) = await waiter.joined([before.node], roll.wait_s)
+    (now,) = await cluster.joined([before.node], roll.wait_s)
     if now.name == before.name:
         return
     lost = {f"{now.node}/{key}": state for key, state in before.service_states.items() if key not in now.service_states}
@@ -229,26 +272,20 @@ async def _restore_states(before: Node, roll: Roll, waiter: Waiter) -> None:
         lost[now.node] = before.state
     for state in (AdminState.DRAIN, AdminState.MAINT):
         for path in (path for path, word in lost.items() if word == state.value):
-            await _set_state([path], waiter.agent, state)
+            await cluster.set_state([path], state, TIMEOUTS)
 
 
-async def _end_drain(name: str, roll: Roll, agent: AgentAccess) -> None:
-    """Try until the node answers: a member that the command has restarted is listed as alive for some seconds."""
-    clock = asyncio.get_running_loop().time
-    give_up_at = clock() + roll.wait_s
-    while True:
+async def _end_drain(roll: Roll, cluster: Cluster, names: Sequence[str]) -> None:
+    """Try until the nodes answer: a member that the command has restarted is listed as alive for some seconds."""
+    give_up_at = time.monotonic() + roll.wait_s
+    while names:
         try:
-            return await _set_state([name], agent, AdminState.READY)
+            return await cluster.set_state(names, AdminState.READY, TIMEOUTS)
         except NodeError:
-            if clock() + INTERVAL_S > give_up_at:
+            if time.monotonic() + INTERVAL_S > give_up_at:
                 raise
         await asyncio.sleep(INTERVAL_S)
-
-
-async def _set_state(names: Sequence[str], agent: AgentAccess, state: AdminState) -> None:
-    outcomes = await change_state(agent.address, agent.auth_key, names, state, TIMEOUTS)
-    if problems := refusals(outcomes, state):
-        raise NodeUnmoved("\n".join(problems))
+    return None
 
 
 async def _run(roll: Roll, node: str) -> str:

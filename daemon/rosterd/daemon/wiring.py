@@ -35,7 +35,8 @@ from rosterd.reconcile.old_workers import OldWorkers, gone_members
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
-from rosterd.serf import balancer_query, server_use_query
+from rosterd.reconcile.watches.release_watch import ReleaseWatches
+from rosterd.serf import balancer_query, server_use_query, watch_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
 from rosterd.serf.rpc import ask_balancers, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner, parse_seed
@@ -137,7 +138,12 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         timing = CheckTiming(contents.options if contents else {}, proxy.server_timeout_s)
         return server_use_query.answer_of(use_of(reconciler.report(), timing, workers, name, services))
 
-    return {balancer_query.QUERY: state, server_use_query.QUERY: use, server_use_query.CLOSE: partial(use, closes=True)}
+    return {
+        balancer_query.QUERY: state,
+        server_use_query.QUERY: use,
+        server_use_query.CLOSE: partial(use, closes=True),
+        watch_query.QUERY: ReleaseWatches(reconciler.weighting.outliers.socket, reconciler.report).answer,
+    }
 
 
 BALANCERS_WITHIN_S = 2.0

@@ -17,10 +17,7 @@ node is out of the traffic. The response to both is a JSON object:
 | `serves`, `sessions` | whether it gets new requests, and how many are in progress; all that older releases read |
 | `error` | instead of all others: why the balancer does not know |
 
-A node is idle when every balancer responds with an empty `not_idle`. It is back when every balancer responds with an
-empty `not_back` and a `checked_s` below the time since the command, and some balancer has `services`. Anything else is
-unknown, which is neither: silence, `error`, and a balancer whose member has failed (`members.table.lost_balancers`).
-Queries can be lost, so ask again until a deadline.
+`rosterd_node/verdicts.py` reads the responses, and adds them up.
 
 Release 0.1.0 responds with `serves` and `sessions` alone, and ignores `rosterd-close`. There a node is idle if it has
 neither, and back if it serves.
@@ -33,45 +30,21 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
-from typing import Final, TypeAlias
+from dataclasses import asdict
+from typing import Final
 
 from rosterd.members.validation import NAME
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_AGE_S, MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd_node.verdicts import CLOSE, QUERY
 
-QUERY: Final = "rosterd-server-use"
-CLOSE: Final = "rosterd-close"
+__all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "payload_for", "refusal_of"]
 
 MAX_REASON: Final = 200
 """Three reasons of this length fit into `MAX_PAYLOAD` with the other fields."""
 
 _NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\]')
 """What is not printable, or takes more than one byte in JSON."""
-
-
-@dataclass(frozen=True, slots=True)
-class Unknown:
-    """A balancer without a verdict."""
-
-    why: str
-
-
-@dataclass(frozen=True, slots=True)
-class OlderUse:
-    """The response of release 0.1.0."""
-
-    serves: bool
-    sessions: int
-
-    @property
-    def not_idle(self) -> str:
-        return f"{self.sessions} in progress" if self.sessions else "still serves it" if self.serves else ""
-
-
-Response: TypeAlias = ServerUse | OlderUse | Unknown
-
-INVALID: Final = Unknown("its response is invalid")
 
 
 def payload_for(server: str, services: Sequence[str]) -> bytes:
@@ -99,33 +72,6 @@ def answer_of(use: ServerUse) -> bytes:
 def refusal_of(reason: str) -> bytes:
     """Return the response of a balancer that does not know the use."""
     return json.dumps({"error": _plain(reason)}).encode()
-
-
-def use_in(payload: bytes) -> Response:
-    """Parse a response. Fields that a later release has added are ignored."""
-    try:
-        response = json.loads(payload)
-    except (ValueError, RecursionError):
-        return INVALID
-    match response:
-        case {"error": str(reason)}:
-            return Unknown(_plain(reason))
-        case {
-            "serves": bool(serves),
-            "sessions": int(sessions),
-            "not_idle": str(not_idle),
-            "unhealthy": str(unhealthy),
-            "not_back": str(not_back),
-            "checked_s": int() | float() as checked_s,
-            "services": int(services),
-            "slow_start_s": int() | float() as slow_start_s,
-        } if all(0 <= number <= MAX_AGE_S for number in (sessions, checked_s, services, slow_start_s)):
-            reasons = _plain(not_idle), _plain(unhealthy), _plain(not_back)
-            return ServerUse(serves, sessions, *reasons, checked_s, services, slow_start_s)
-        case {"serves": bool(serves), "sessions": int(sessions)} if sessions >= 0 and "not_idle" not in response:
-            return OlderUse(serves, sessions)
-        case _:
-            return INVALID
 
 
 def _plain(reason: str) -> str:

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rosterd.cli.nodes import AgentAccess, Waiter
-from rosterd.errors import NodeInUse
+from rosterd.cli.nodes import AgentAccess, Cluster
 from rosterd.model.member import ServerUse
 from rosterd.serf.server_use_query import answer_of
+from rosterd_node.verdicts import Waiter, WaitError
 from tests.support.serf_fake import FakeAgent, FakeMember
 
 IDLE = ServerUse(serves=False, sessions=0)
@@ -32,11 +32,11 @@ def add_balancer(serf: FakeAgent, name: str, answer: ServerUse | bytes, node: st
 
 
 def waiter(serf: FakeAgent, *skipped: str) -> Waiter:
-    return Waiter(AgentAccess(serf.rpc_address, None), lambda _: None, skipped)
+    return Cluster(AgentAccess(serf.rpc_address, None), lambda _: None, skipped).waiter
 
 
 async def test_requests_are_unknown_without_a_balancer(serf: FakeAgent) -> None:
-    with pytest.raises(NodeInUse, match="no alive member has the tag role=balancer"):
+    with pytest.raises(WaitError, match="role=balancer"):
         await waiter(serf).idle(["web1"], 0)
 
 
@@ -45,7 +45,7 @@ async def test_progress_is_shown_once_while_it_stays_the_same(serf: FakeAgent) -
     add_balancer(serf, "lb1", IDLE)
     serf.handlers["lb1"] = lambda _: answer_of(ServerUse(False, 0, next(reasons)))
     lines: list[str] = []
-    await Waiter(AgentAccess(serf.rpc_address, None), lines.append).idle(["web1"], 60)
+    await Cluster(AgentAccess(serf.rpc_address, None), lines.append).waiter.idle(["web1"], 60)
     assert lines == ["web1: lb1: 2 in progress"]
 
 
@@ -53,7 +53,7 @@ async def test_failed_balancer_counts_until_its_agent_has_restarted(serf: FakeAg
     add_balancer(serf, "lb1", IDLE)
     add_balancer(serf, "lb2-a", IDLE, "lb2", "failed")
     add_balancer(serf, "lb3", IDLE, status="left")
-    with pytest.raises(NodeInUse, match=r"^web1: lb2: unknown, [^;]*--skip-balancer lb2\)$"):
+    with pytest.raises(WaitError, match=r"^web1: lb2: unknown, [^;]*--skip-balancer lb2\)$"):
         await waiter(serf).idle(["web1"], 0)
     await waiter(serf, "lb2").idle(["web1"], 0)
     add_balancer(serf, "lb2-b", IDLE, "lb2")
@@ -62,15 +62,15 @@ async def test_failed_balancer_counts_until_its_agent_has_restarted(serf: FakeAg
 
 async def test_response_of_an_older_balancer_is_used_with_one_warning(serf: FakeAgent) -> None:
     lines: list[str] = []
-    warning = Waiter(AgentAccess(serf.rpc_address, None), lines.append)
+    warning = Cluster(AgentAccess(serf.rpc_address, None), lines.append).waiter
     add_balancer(serf, "lb1", b'{"serves": false, "sessions": 0}')
     await warning.idle(["web1"], 0)
     await warning.back(["web1"], 0, 0, drained=True)
-    with pytest.raises(NodeInUse, match="lb1: does not serve it"):
+    with pytest.raises(WaitError, match="lb1: does not serve it"):
         await warning.back(["web1"], 0, 0)
     add_balancer(serf, "lb1", b'{"serves": true, "sessions": 0}')
     await warning.back(["web1"], 0, 0)
-    with pytest.raises(NodeInUse, match="lb1: still serves it"):
+    with pytest.raises(WaitError, match="lb1: still serves it"):
         await warning.idle(["web1"], 0)
     assert [line.split()[:2] for line in lines] == [["warning:", "lb1"]]
 
@@ -78,16 +78,27 @@ async def test_response_of_an_older_balancer_is_used_with_one_warning(serf: Fake
 async def test_skipped_older_balancer_counts_only_with_its_requests(serf: FakeAgent) -> None:
     add_balancer(serf, "lb1", b'{"serves": false, "sessions": 1}')
     await waiter(serf, "lb1").back(["web1"], 0, 0)
-    with pytest.raises(NodeInUse, match="lb1: 1 in progress"):
+    with pytest.raises(WaitError, match="lb1: 1 in progress"):
         await waiter(serf, "lb1").idle(["web1"], 0)
 
 
 async def test_back_needs_a_service_and_a_check_that_began_after_the_command(serf: FakeAgent) -> None:
     now = asyncio.get_running_loop().time()
     add_balancer(serf, "lb1", IDLE)
-    with pytest.raises(NodeInUse, match="no balancer has a service"):
+    with pytest.raises(WaitError, match="no balancer has a service"):
         await waiter(serf).back(["web1"], now, 0)
     add_balancer(serf, "lb2", ServerUse(True, 0, checked_s=1000, services=1))
-    with pytest.raises(NodeInUse, match="lb2: waiting for a new health check"):
+    with pytest.raises(WaitError, match="lb2: waiting for a new health check"):
         await waiter(serf).back(["web1"], now, 0)
     await waiter(serf).back(["web1"], now - 1000, 0)
+
+
+async def test_slow_start_lengthens_the_wait_only_for_a_healthy_node(serf: FakeAgent) -> None:
+    ramping = ServerUse(True, 0, not_back="slow start is not over", services=1, slow_start_s=600)
+    answers = iter([ramping, ServerUse(True, 0, services=1)])
+    add_balancer(serf, "lb1", IDLE)
+    serf.handlers["lb1"] = lambda _: answer_of(next(answers))
+    await waiter(serf).back(["web1"], 0, 0)
+    add_balancer(serf, "lb1", ServerUse(False, 0, "", "down", "down", services=1, slow_start_s=600))
+    with pytest.raises(WaitError, match="down"):
+        await waiter(serf).back(["web1"], 0, 0)

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from rosterd.cli.nodes import AgentAccess, Waiter
+from rosterd.cli import nodes
+from rosterd.cli.nodes import AgentAccess
 from rosterd.cli.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
@@ -61,8 +62,8 @@ class Cluster:
 
     async def roll(self, command: Sequence[str], at_most: int = 1, command_s: float = 20) -> None:
         """Roll over all nodes."""
-        steps = Roll(tuple(command), {"role": "backend"}, "", at_most, wait_s=20, command_s=command_s)
-        await carry_out(steps, Waiter(AgentAccess(self.serf.rpc_address, None), lambda _: None), self.answers)
+        steps = Roll(tuple(command), {"role": "backend"}, "", at_most, wait_s=20, command_s=command_s, watch_s=0)
+        await carry_out(steps, nodes.Cluster(AgentAccess(self.serf.rpc_address, None), lambda _: None), self.answers)
 
     def _set(self, payload: bytes) -> bytes:
         state, name = payload.decode().split()

@@ -1,22 +1,15 @@
 """The query for the use of a server on each balancer, and how often queries are answered."""
 
 import json
+from dataclasses import asdict
 
 import pytest
 
 from rosterd.cli.nodes import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidPayload, rest_s
-from rosterd.serf.server_use_query import (
-    INVALID,
-    OlderUse,
-    Unknown,
-    answer_of,
-    asked_in,
-    payload_for,
-    refusal_of,
-    use_in,
-)
+from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of
+from rosterd_node.verdicts import Verdict, verdict_in
 
 
 @pytest.mark.parametrize("services", [(), ("shop",), ("shop", "cache")])
@@ -32,25 +25,25 @@ def test_query_without_a_valid_server_is_refused(payload: bytes) -> None:
 
 @pytest.mark.parametrize("use", [ServerUse(serves=True, sessions=0), ServerUse(False, 7, "a", "b", "c", 3.5, 2, 120)])
 def test_answer_is_parsed_as_it_was_written(use: ServerUse) -> None:
-    assert use_in(answer_of(use)) == use
+    assert verdict_in(answer_of(use)) == Verdict(**asdict(use))
 
 
 @pytest.mark.parametrize("reason", ["x" * 999, '"\\' * 999, "\x1b\ud800\u20ac" * 999])
 def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
     answer = answer_of(ServerUse(False, 10**9, reason, reason, reason, 123456.789, 10**4, 123456.789))
     assert len(answer) <= MAX_PAYLOAD
-    assert isinstance(use_in(answer), ServerUse)
+    assert not verdict_in(answer).unknown
     for refusal in (refusal_of(reason), json.dumps({"error": reason}).encode()):
-        unknown = use_in(refusal)
-        assert isinstance(unknown, Unknown)
-        assert unknown.why.isprintable()
+        unknown = verdict_in(refusal).unknown
+        assert unknown
+        assert unknown.isprintable()
 
 
 @pytest.mark.parametrize(("serves", "sessions", "in_use"), [(False, 0, False), (True, 0, True), (False, 1, True)])
 def test_answer_of_an_older_release_tells_the_use(*, serves: bool, sessions: int, in_use: bool) -> None:
     answer = json.dumps({"serves": serves, "sessions": sessions}).encode()
-    assert use_in(answer) == OlderUse(serves, sessions)
-    assert bool(use_in(answer).not_idle) == in_use
+    assert verdict_in(answer).is_older
+    assert bool(verdict_in(answer).not_idle) == in_use
 
 
 @pytest.mark.parametrize(
@@ -58,7 +51,7 @@ def test_answer_of_an_older_release_tells_the_use(*, serves: bool, sessions: int
 )
 def test_invalid_answer_is_a_reason(answer: bytes) -> None:
     """The command shows the reason and continues to wait."""
-    assert use_in(answer) == INVALID
+    assert verdict_in(answer).unknown
 
 
 @pytest.mark.parametrize("took_s", [0.0, 0.001, 0.1])

@@ -1,0 +1,104 @@
+"""The Serf query `rosterd-watch`, which asks each balancer how some nodes do beside the others, and its wire format.
+
+The payload is `ID NODE[/SERVICE]...`. A balancer begins to count at the first query with an ID, and forgets an ID that
+is not asked for any more. Nodes that do not fit into one query follow in others with the same ID.
+
+The response is a JSON object with `error`, or with `count` and `services`. `count` names this balancer's count: a
+restarted daemon begins another, and the two add up. `services` has a list of `Figures` for each HTTP service of the
+nodes; `weights/comparison.py` says what they mean.
+
+The figures are totals, so a lost query or response loses nothing. Releases before 0.3.0 do not respond.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from rosterd.escaping import printable
+from rosterd.members.validation import NAME
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.rpc import BALANCERS, serf_errors
+from serf_rpc import QueryAnswer, connect
+
+QUERY: Final = "rosterd-watch"
+
+MAX_NUMBER: Final = 1e15
+
+
+class Figures(NamedTuple):
+    new: int
+    new_errors: int
+    old: int
+    old_errors: int
+    compared: int
+    evidence: float
+
+
+class Counted(NamedTuple):
+    """The response of a balancer that counts."""
+
+    count_id: str
+    services: Mapping[str, Figures]
+
+
+def payloads_for(watch_id: str, nodes: Sequence[str]) -> Iterator[bytes]:
+    payload = watch_id
+    for node in nodes:
+        if len(payload) + len(node) >= MAX_PAYLOAD:
+            yield payload.encode()
+            payload = watch_id
+        payload += f" {node}"
+    yield payload.encode()
+
+
+def asked_in(payload: bytes) -> tuple[str, Sequence[str]]:
+    """Return the ID and the nodes of a query. Raises InvalidPayload."""
+    watch_id, *nodes = payload.decode("ascii", "replace").split(" ")
+    if not nodes or not all(NAME.fullmatch(name) for path in (watch_id, *nodes) for name in path.split("/")):
+        raise InvalidPayload("the payload names no node")
+    return watch_id, nodes
+
+
+def answer_of(counted: Counted) -> bytes:
+    services = {name: [*figures[:-1], round(figures.evidence, 2)] for name, figures in counted.services.items()}
+    answer = json.dumps({"count": counted.count_id, "services": services}, separators=(",", ":")).encode()
+    if len(answer) > MAX_PAYLOAD:
+        return json.dumps({"error": "the nodes have too many services for one response: name NODE/SERVICE"}).encode()
+    return answer
+
+
+def counted_in(payload: bytes) -> Counted | str:
+    """Parse a response, which any member can forge. A text says why it has no figures."""
+    try:
+        response = json.loads(payload)
+    except (ValueError, RecursionError):
+        response = None
+    match response:
+        case {"error": str(reason)} if reason:
+            return printable(reason.encode(errors="replace"))
+        case {"count": str(count_id), "services": dict(services)} if all(map(_is_valid, services.items())):
+            return Counted(count_id, {name: Figures(*row[:6]) for name, row in services.items()})
+        case _:
+            return "its response is invalid"
+
+
+def _is_valid(service: tuple[str, object]) -> bool:
+    match service:
+        case name, [int(new), int(new_errors), int(old), int(old_errors), int(compared), int() | float() as found, *_]:
+            are_counts = 0 <= new_errors <= new < MAX_NUMBER and 0 <= old_errors <= old < MAX_NUMBER
+            return bool(NAME.fullmatch(name)) and are_counts and 0 <= compared <= new and abs(found) < MAX_NUMBER
+        case _:
+            return False
+
+
+async def responses(
+    address: tuple[str, int], auth_key: str | None, payload: bytes, within_s: float
+) -> AsyncIterator[tuple[str, Counted | str]]:
+    """Yield each balancer's Serf name and response as it arrives, so that a silent one delays no other."""
+    with serf_errors():
+        async with connect(address, auth_key=auth_key) as agent:
+            async for record in agent.query(QUERY, payload, within=within_s, tags=BALANCERS):
+                if isinstance(record, QueryAnswer):
+                    yield record.sender, counted_in(record.payload)

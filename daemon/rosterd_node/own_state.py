@@ -1,0 +1,164 @@
+"""`rosterd-node drain` and `ready`, and the drain of `leave`: the sequence of deploy.py, for this node.
+
+A leave that fails ends as a drain, which `ready` ends. If it was killed, the next `ready` or `leave` completes that.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import json
+import math
+import sys
+import time
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rosterd_node import machine
+from rosterd_node.console import NotDoneError, say
+from rosterd_node.deploy import Deploy
+from rosterd_node.local_agent import AgentError
+from rosterd_node.machine import read_own
+from rosterd_node.membership import (
+    LEAVING,
+    File,
+    leaving_tags,
+)
+from rosterd_node.tags import TagError
+from rosterd_node.verdicts import Verdict, Waiter, WaitError, has_no_service
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine, Mapping, Sequence
+
+WAIT_S = 300.0
+
+WAITING = "waiting"
+"""Stands for this node's name, with which each line of progress begins."""
+NOT_IDLE = "this node is drained, but not idle: keep the web server running"
+
+
+def drain(options: argparse.Namespace) -> None:
+    """Stop new requests, and with --wait or --timeout wait until the node is idle."""
+    if options.service and has_no_service(machine.local_agent().verdicts(options.service)):
+        raise NotDoneError(f"no balancer has this node in a service {options.service}: see `rosterd-node status`")
+    agent, key = machine.local_agent(), state_tag(options.service)
+    _end_maintenance_of_leave()
+    # An operator has set `maint`, and `ready` must not end it.
+    changes = {} if agent.own().state(key) == "maint" else {key: "drain"}
+    if not (within_s := _wait_s(options, default=0.0)):
+        agent.change_tags(changes)
+        say("draining: requests may still arrive or be in progress; `rosterd-node drain --wait` waits for them")
+        return
+    require_none(_problems(_deploy(options, options.service, within_s, changes).take_out([WAITING])), NOT_IDLE)
+    say(f"idle: the {options.service or 'web'} server may be stopped")
+
+
+def ready(options: argparse.Namespace) -> None:
+    """Return to service once a new health check has passed, and wait until the node is back."""
+    agent, began, key = machine.local_agent(), time.monotonic(), state_tag(options.service)
+    _end_maintenance_of_leave()
+    own, within_s = agent.own(), _wait_s(options, default=WAIT_S)
+    if options.service and own.state("state") != "ready":
+        raise NotDoneError("the whole node is out of the traffic: run `rosterd-node ready` first")
+    if own.state(key) == "maint":
+        raise NotDoneError(f"an operator has set {key}=maint: if that is over, run `rosterd-node tag --delete {key}`")
+    if not within_s:
+        agent.change_tags({key: None})
+        say(f"{own.node} is ready")
+        return
+    deploy = _deploy(options, options.service, within_s, {key: "drain"})
+    if own.state(key) != "ready":
+        problems = _problems(deploy.check([WAITING], began))
+        require_none(problems, "this node stays drained; `rosterd-node ready --wait 0` does not wait for checks")
+    require_none(_problems(deploy.put_in([WAITING], began)), "this node is ready, but not back yet")
+    say(f"{own.node} is back in service")
+
+
+def take_out(options: argparse.Namespace) -> None:
+    """Set the tags of a leaving node, and wait until it is idle."""
+    _end_maintenance_of_leave()
+    agent = machine.local_agent()
+    members = agent.members()
+    own = agent.own(members)
+    changes = leaving_tags(members, own)
+    ours = (key for key, state in changes.items() if state == "maint" != own.state(key))
+    way_back = {key: "drain" if key == "state" else own.tags.get(key) for key in ours}
+    try:
+        if way_back:
+            machine.write([File(LEAVING, json.dumps(way_back))])
+        require_none(_problems(_deploy(options, None, options.timeout, changes).take_out([WAITING])), NOT_IDLE)
+    except BaseException:
+        with contextlib.suppress(AgentError, TagError):  # the file stays for the next command
+            _end_maintenance_of_leave()
+        raise
+
+
+def _end_maintenance_of_leave() -> None:
+    """Take back the `maint` of a leave that has not ended. An operator's `maint` stays."""
+    try:
+        way_back = dict(json.loads(read_own(LEAVING)))
+    except (FileNotFoundError, ValueError, TypeError):
+        return
+    agent = machine.local_agent()
+    own = agent.own()
+    agent.change_tags({key: state for key, state in way_back.items() if own.state(key) == "maint"})
+    LEAVING.unlink()
+
+
+def state_tag(service: str | None) -> str:
+    return f"state.{service}" if service else "state"
+
+
+def _wait_s(options: argparse.Namespace, default: float) -> float:
+    """Return the time of `--wait SECONDS`, or else of `--timeout`."""
+    if options.wait not in (None, math.inf):
+        return float(options.wait)
+    if options.timeout is not None:
+        return float(options.timeout)
+    return default if options.wait is None else WAIT_S
+
+
+def _waiter(options: argparse.Namespace, service: str | None) -> Waiter:
+    async def ask(_: str, names: Sequence[str]) -> Mapping[str, Mapping[str, Verdict]]:
+        return dict.fromkeys(names, machine.local_agent().verdicts(service))
+
+    def show(line: str) -> None:
+        sys.stderr.write(f"{line}\n")
+
+    return Waiter(ask, show, options.skip_balancer, (AgentError,))
+
+
+def _deploy(options: argparse.Namespace, service: str | None, within_s: float, out: Mapping[str, str | None]) -> Deploy:
+    """Return the sequence for this node; `out` are the tags that take it out of the traffic."""
+
+    async def change_tags(changes: Mapping[str, str | None], _: Sequence[str]) -> None:
+        try:
+            machine.local_agent().change_tags(changes)
+        except AgentError as error:  # unlike that of a wait, it leaves the state unknown
+            raise NotDoneError(str(error)) from None
+
+    back = {state_tag(service): None}
+    return Deploy(_waiter(options, service), partial(change_tags, out), partial(change_tags, back), within_s)
+
+
+def _problems(step: Coroutine[object, object, None]) -> list[str]:
+    """Run a step, and return what is missing at its deadline."""
+    try:
+        asyncio.run(step)
+    except WaitError as error:
+        return list(error.problems[WAITING])
+    except AgentError as error:
+        return [str(error)]
+    return []
+
+
+def wait_back(
+    options: argparse.Namespace, service: str | None, within_s: float, since: float, *, drained: bool = False
+) -> list[str]:
+    return _problems(_waiter(options, service).back([WAITING], since, within_s, drained=drained))
+
+
+def require_none(problems: Sequence[str], consequence: str) -> None:
+    if problems:
+        raise NotDoneError("\n".join([*problems, consequence]))

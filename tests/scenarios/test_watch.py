@@ -1,0 +1,131 @@
+"""Real requests decide about a release, with two balancers: `watch`, `ready --watch`, `roll` and `canary_rollback`."""
+
+from __future__ import annotations
+
+import json
+import socketserver
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from rosterd_node import state_handler
+from tests.support.balancer import Balancer
+from tests.support.loopback import RPC_PORT, free_address
+from tests.support.serf_agent import SerfAgent
+
+
+class App(socketserver.ThreadingTCPServer):
+    """Passes each health check. Other requests get the `status`; with 0 their connection breaks."""
+
+    daemon_threads = True
+    request_queue_size = 128
+    status = 200
+    requests = 0
+
+
+class Handler(socketserver.StreamRequestHandler):
+    server: App
+
+    def handle(self) -> None:
+        head = b"".join(iter(lambda: self.rfile.readline().strip(), b""))
+        is_check = b"rosterd-health-check" in head
+        self.server.requests += not is_check
+        if head and (status := 200 if is_check else self.server.status):
+            self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n" % status)
+
+
+class Cluster:
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        self.directory, self.stack = directory, stack
+        self.balancers: list[Balancer] = []
+
+    def balancer(self, *services: dict[str, Any]) -> Balancer:
+        home = self.directory / f"b{len(self.balancers)}"
+        home.mkdir()
+        checked = [{"check": {"interval_s": 0.5}, **each} for each in services]
+        made = self.stack.enter_context(Balancer(home, {"services": checked}))
+        made.agent.join = tuple(each.agent.gossip for each in self.balancers)
+        made.start()
+        self.balancers.append(made)
+        return made
+
+    def agent(self, name: str, address: str, **tags: str) -> SerfAgent:
+        handler = f"query:rosterd-state={sys.executable} {state_handler.__file__} --rpc-addr={address}:{RPC_PORT}"
+        seeds = tuple(each.agent.gossip for each in self.balancers)
+        made = SerfAgent(address, self.directory / name, name, tags, seeds, settings={"event_handlers": [handler]})
+        self.stack.callback(made.close)
+        return made.start()
+
+    def web(self, name: str, service: str = "nodes", role: str = "backend") -> App:
+        address = free_address()
+        app = self.stack.enter_context(App((address, 0), Handler))
+        threading.Thread(target=app.serve_forever, args=(0.05,)).start()
+        self.stack.callback(app.shutdown)
+        self.agent(name, address, role=role, port=str(app.server_address[1]))
+        for each in self.balancers:
+            each.until(lambda each=each: (one := each.running_server(name, service)) and one.serves, name)
+        return app
+
+    def watch(self, *arguments: str) -> tuple[int, dict[str, Any]]:
+        done = self.balancers[0].daemon.command("watch", "--json", *arguments)
+        return done.returncode, json.loads(done.stdout)
+
+    def drained(self) -> list[str]:
+        found = json.loads(self.balancers[0].agent.command("members", "-format=json"))["members"]
+        return [each["name"] for each in found if each["tags"].get("state") == "drain"]
+
+
+@pytest.fixture
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with ExitStack() as stack:
+        yield Cluster(tmp_path_factory.mktemp("w"), stack)
+
+
+def test_verdicts_of_watch(cluster: Cluster) -> None:
+    """Only the balancer at which the command does not run has traffic."""
+    _, busy = (cluster.balancer({"name": "nodes"}) for _ in range(2))
+    _, new = cluster.web("web1"), cluster.web("web2")
+    code, seen = cluster.watch("web2", "--timeout=2")
+    assert (code, seen["verdict"]) == (14, "too_little_traffic")
+
+    with busy.traffic(200), ThreadPoolExecutor() as pool:
+        watching = pool.submit(cluster.watch, "web2")
+        busy.until(lambda: new.requests > 100, "requests")
+        worker = busy.known_worker
+        busy.write_settings({"proxy": {"client_timeout_s": 99}})
+        busy.wait_other_worker(worker)
+        busy.restart_daemon()
+        code, seen = watching.result()
+        assert (code, seen["verdict"], seen["services"][0]["new"]["errors"]) == (0, "not_worse", 0)
+
+    cluster.agent("older", free_address(), role="balancer")  # like one of 0.2.0, it ignores the query
+    cluster.balancers[0].until(lambda: cluster.balancers[0].daemon.member("older"), "the third balancer")
+    with busy.load(200):
+        code, seen = cluster.watch("web2", "--timeout=4")
+        assert (code, [each["name"] for each in seen["missing_balancers"]]) == (10, ["older"])
+        new.status = 0  # a retry hides these from clients
+        code, seen = cluster.watch("web2")
+        assert (code, seen["verdict"], seen["services"][0]["old"]["errors"]) == (1, "worse", 0)
+    assert cluster.drained() == []
+
+
+def test_roll_and_ready_drain_a_worse_node_again(cluster: Cluster) -> None:
+    first, second = (cluster.balancer({"name": "nodes"}) for _ in range(2))
+    broken, _ = cluster.web("web1"), cluster.web("web2")
+    broken.status = 500
+    with first.load(20), second.load(20):
+        done = first.daemon.command("roll", "true")
+        assert (done.returncode, cluster.drained()) == (10, ["web1"]), done.stderr
+        assert "0 of 2 nodes are done" in done.stderr
+        done = first.daemon.command("ready", "--wait", "--watch", "web1")
+        assert (done.returncode, cluster.drained()) == (10, ["web1"]), done.stderr
+        broken.status = 200
+        done = first.daemon.command("ready", "--wait", "--watch", "1", "web1")
+        assert (done.returncode, cluster.drained()) == (0, []), done.stderr
+        assert "not verified" in done.stderr

@@ -1,0 +1,69 @@
+"""When a watch ends, what it concludes, and what it accepts from the network."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from rosterd.cli.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in, counted_in, payloads_for
+from rosterd.weights.comparison import Comparison
+from rosterd.weights.ejection import Sample
+
+
+def side_by_side(requests: int, errors: int = 0) -> Comparison:
+    return Comparison.of(Sample(requests, errors), Sample(requests, 0))
+
+
+@pytest.mark.parametrize(
+    ("services", "missing", "verdict"),
+    [
+        ([side_by_side(300)], {}, "not_worse"),
+        ([], {}, "too_little_traffic"),
+        ([side_by_side(300), side_by_side(5)], {}, "too_little_traffic"),
+        ([side_by_side(300)], {"lb2": "silent"}, "unknown"),
+        ([side_by_side(300), side_by_side(20, 20)], {"lb2": "silent"}, "worse"),
+    ],
+)
+def test_only_full_knowledge_is_not_worse(services: list[Comparison], missing: dict[str, str], verdict: str) -> None:
+    assert Seen({f"s{number}": each for number, each in enumerate(services)}, missing).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("rate", "errors", "limit_s", "ends_s"),
+    [
+        (100, 0, None, 3),
+        (10, 0, None, 30),
+        (1, 0, None, QUIET_S),
+        (0, 0, None, IDLE_S),
+        (0, 0, 90, 90),
+        (1, 1, None, LIMIT_S),
+        (100, 6, None, LIMIT_S),
+    ],
+)
+def test_watch_lasts_while_it_can_learn_more(rate: int, errors: int, limit_s: float | None, ends_s: float) -> None:
+    ends = (s for s in range(1, 100) if Seen({"shop": side_by_side(rate * s, errors)}, {}).is_final(s, limit_s))
+    assert next(ends) == ends_s
+
+
+def test_any_number_of_nodes_is_asked_for() -> None:
+    nodes = [f"shop-app-{number}/shop" for number in range(200)]
+    payloads = list(payloads_for("a1", nodes))
+    assert max(map(len, payloads)) <= MAX_PAYLOAD
+    assert [node for payload in payloads for node in asked_in(payload)[1]] == nodes
+
+
+@pytest.mark.parametrize("payload", [b"", b"a1", b"a1 web1;show", b"a1 web1/", b"a1 \xff"])
+def test_query_without_valid_nodes_is_refused(payload: bytes) -> None:
+    with pytest.raises(InvalidPayload):
+        asked_in(payload)
+
+
+def test_response_is_whole_or_a_reason() -> None:
+    figures = Figures(10, 2, 20, 1, 10, -1.25)
+    assert counted_in(answer_of(Counted("c", {"shop": figures}))) == Counted("c", {"shop": figures})
+    assert isinstance(counted_in(answer_of(Counted("c", {f"shop{n}": figures for n in range(99)}))), str)
+    for row in [1, 2, 0, 0, 0, 0], [1, 0, 1, 0, 1, float("nan")], [1, 0, 1, 0, 2, 0], [1], None:
+        assert isinstance(counted_in(json.dumps({"count": "c", "services": {"shop": row}}).encode()), str)
