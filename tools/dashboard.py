@@ -43,7 +43,13 @@ PANELS: Final = (
         kind="stat",
         width=8,
     ),
-    Panel("Version", {"{{instance}} {{version}}": "rosterd_build_info{instance=~'$instance'}"}, kind="stat"),
+    Panel(
+        "Degraded services",
+        {"{{instance}}": "sum by (instance) (rosterd_service_degraded{instance=~'$instance'})"},
+        kind="stat",
+        width=4,
+    ),
+    Panel("Version", {"{{instance}} {{version}}": "rosterd_build_info{instance=~'$instance'}"}, kind="stat", width=4),
     Panel(
         "Members",
         {"{{status}}": "max by (status) (sum by (instance, status) (rosterd_members{instance=~'$instance'}))"},

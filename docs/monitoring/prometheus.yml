@@ -7,6 +7,8 @@ rule_files:
   - rules.yml
 scrape_configs:
   - job_name: rosterd
+    # RosterdServiceDegraded fires up to this much later. With hundreds of services, prefer 15s.
+    scrape_interval: 5s
     static_configs:
       - targets: ['127.0.0.1:9780']
   - job_name: haproxy

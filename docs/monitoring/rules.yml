@@ -1,5 +1,17 @@
 # Alert rules for rosterd. rules_test.yml tests each; docs/troubleshooting.md has a section for each.
 groups:
+  - name: rosterd-requests
+    interval: 5s
+    rules:
+      - alert: RosterdServiceDegraded
+        # No `for`: the daemon has waited for enough requests already.
+        expr: rosterd_service_degraded == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: 'too many requests of {{ $labels.service }} fail'
+          description: 'Its servers pass their checks, but more than services.degraded_ratio of the requests get a 5xx response.'
+          runbook: docs/troubleshooting.md#a-service-is-degraded
   - name: rosterd
     rules:
       - alert: RosterdDown

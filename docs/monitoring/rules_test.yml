@@ -6,6 +6,29 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'rosterd_service_degraded{service="shop", instance="b1", job="rosterd"}'
+        values: '0x5 1 0'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RosterdServiceDegraded
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: RosterdServiceDegraded
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              service: shop
+              instance: b1
+              job: rosterd
+            exp_annotations:
+              summary: 'too many requests of shop fail'
+              description: 'Its servers pass their checks, but more than services.degraded_ratio of the requests get a 5xx response.'
+              runbook: 'docs/troubleshooting.md#a-service-is-degraded'
+      - eval_time: 7m
+        alertname: RosterdServiceDegraded
+        exp_alerts: []
+  - interval: 1m
+    input_series:
       - series: 'rosterd_certificate_expiry_timestamp_seconds{file="site.pem", instance="b1", job="rosterd"}'
         values: '1210200x100'
     alert_rule_test:

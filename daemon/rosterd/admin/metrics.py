@@ -76,6 +76,8 @@ class MetricsCollector:
         yield _gauge("servers_up", "Servers whose health check passes, as HAProxy sees it.", _up(overview), "service")
         text = "1 if a server takes the service's requests: its own, its canary's, or a canary's main service's."
         yield _gauge("service_up", text, _services_up(overview), "service")
+        text = "1 if too many of the service's requests get a 5xx response (`degraded_ratio`)."
+        yield _gauge("service_degraded", text, _by_service(report, overview.degraded), "service")
         intervals: Values = {
             (each.name,): each.check.interval_s * report.check_interval_factors.get(each.name, 1)
             for each in report.services

@@ -19,6 +19,7 @@ from typing import NamedTuple
 import structlog
 
 from rosterd.admin.cache import MAX_HAPROXY_SHARE, MAX_KEPT_S, cached_query
+from rosterd.admin.error_watch import ErrorWatch
 from rosterd.admin.traffic import TrafficHistory
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting
 from rosterd.api.overview import Follower, Overview
@@ -57,6 +58,7 @@ class DataSources:
     old_workers: Callable[[], Awaitable[tuple[OldWorker, ...] | None]]
     balancers: Callable[[], Awaitable[Mapping[str, BalancerState]]]
     traffic_history: TrafficHistory = field(default_factory=TrafficHistory)
+    error_watch: ErrorWatch = field(default_factory=ErrorWatch)
 
 
 class Overviews:
@@ -75,7 +77,7 @@ class Overviews:
             if generation is not None:
                 await in_slices(generation.add_up())
         await in_slices(self._follower.follow(report))
-        return self._follower.overview
+        return replace(self._follower.overview, degraded=self._sources.error_watch.degraded)
 
 
 SESSIONS_WITHIN_S = 2.0

@@ -1,6 +1,7 @@
 """Each service's traffic during the last hour, sampled from HAProxy every ten seconds.
 
 A sample is one small response, whatever the number of servers. Times are monotonic, so setting the clock moves nothing.
+The same samples tell which services are degraded (`error_watch`).
 """
 
 from __future__ import annotations
@@ -10,14 +11,18 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
+from typing import NamedTuple
 
+from rosterd.admin.error_watch import ErrorWatch
 from rosterd.api import schema
 from rosterd.api.wording import SPARKLINE_S
 from rosterd.errors import ProxyError
-from rosterd.model.running import WAIT_SERVER, WAIT_SERVER_ID, was_reset
-from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, ServiceCounters, parse_sessions, service_counters_in
+from rosterd.model.running import WAIT_SERVER_ID, was_reset
+from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, ServiceCounters, service_counters_in
+from rosterd.proxy.runtime_api.worker import SHOW_INFO, parse_info
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.report import Report
+from rosterd.services.degradation import Sample
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 
@@ -58,18 +63,26 @@ class TrafficHistory:
         self._changes: deque[ChangeMark] = deque(maxlen=MAX_CHANGES)
         self._before: tuple[int, Mapping[str, ServiceCounters]] | None = None
 
-    def add(self, now: float, counters: Mapping[str, ServiceCounters], servers: Mapping[str, tuple[int, int]]) -> None:
+    def add(
+        self,
+        now: float,
+        counters: Mapping[str, ServiceCounters],
+        servers: Mapping[str, tuple[int, int]],
+        *,
+        is_reset: bool = False,
+    ) -> None:
         """Add a slot from the counters at its end and each service's (up, wanted) servers.
 
-        The first sample, and the first after a gap, only starts the next slot.
+        The first sample, and the first after a gap, only starts the next slot. `is_reset` says that a new worker
+        has begun to count from zero.
         """
         number = int(now // SLOT_S)
         before, self._before = self._before, (number, counters)
         if before is None or number != before[0] + 1:
             return
-        known = [name for name in servers if name in counters]
+        known, last = [name for name in servers if name in counters], {} if is_reset else before[1]
         self._slots.append(
-            (number, {name: slot_between(before[1].get(name), counters[name], *servers[name]) for name in known})
+            (number, {name: slot_between(last.get(name), counters[name], *servers[name]) for name in known})
         )
         if len(self._slots) > (recent := SPARKLINE_S // SLOT_S):
             old, slots = self._slots[-recent - 1]
@@ -121,18 +134,33 @@ CHANGES = frozenset({"servers.changed", "proxy.reloaded", "proxy.restarted", "co
 """Events that may change the traffic."""
 
 
+SAMPLE_WITHIN_S = 5.0
+
+_SHOW_COUNTERS = f"{SHOW_INFO};{SHOW_SERVICES};show stat -1 4 {WAIT_SERVER_ID}"
+"""One line, so that the same worker responds to all three."""
+
+
+class _Counters(NamedTuple):
+    """A worker's counters by service: of its backend, and of the backup server behind which requests wait."""
+
+    pid: int
+    services: Mapping[str, ServiceCounters]
+    waits: Mapping[str, ServiceCounters]
+
+
 @dataclass(slots=True, kw_only=True)
 class TrafficRecorder:
     """Samples HAProxy at the end of each slot. While HAProxy is unreachable, the history has a gap."""
 
     history: TrafficHistory
+    error_watch: ErrorWatch
     events: EventBuffer
     report: Callable[[], Report]
     socket: HAProxySocket
     clock: Callable[[], float]
     metrics: Metrics
     _seen: int = 0
-    _before: Mapping[str, ServiceCounters] | None = None
+    _before: _Counters | None = None
 
     async def run(self) -> None:
         while True:
@@ -142,23 +170,25 @@ class TrafficRecorder:
     async def record(self) -> None:
         now = self.clock()
         self.history.note_changes(now, self._new_changes())
-        waits = [service for service, name in self.report().template_servers if name == WAIT_SERVER]
         try:
-            counters = service_counters_in(await self.socket.ask(SHOW_SERVICES))
-            held = parse_sessions(await self.socket.ask(f"show stat -1 4 {WAIT_SERVER_ID}")) if waits else {}
+            counters = _counters_in(await self.socket.ask(_SHOW_COUNTERS))
         except ProxyError:
+            self.error_watch.note(self.report().services, {}, (), now)
             return
-        report = self.report()
+        report, before, self._before = self.report(), self._before or counters, counters
+        is_reset = counters.pid != before.pid and not report.keeps_counters
+        if counters.pid != before.pid:  # the backup server's counters are never kept
+            before = _Counters(before.pid, {} if is_reset else before.services, {})
         wanted = {each.service: len(each.servers) for each in report.decided.backends}
         servers = {service: (serving, wanted.get(service, 0)) for service, serving in report.serving.items()}
-        self.history.add(now, counters, servers)
-        before, self._before = counters if self._before is None else self._before, counters
-        known = servers.keys() & counters.keys()
+        down = {service for service, (serving, _) in servers.items() if not serving}
+        self.history.add(now, counters.services, servers, is_reset=is_reset)
+        slots, waited = _increases(before.services, counters.services), _increases(before.waits, counters.waits)
+        samples = {name: _sample(now, slot, waited.get(name, _QUIET)) for name, slot in slots.items()}
+        self.error_watch.note(report.services, samples, down, now)
         self.metrics.traffic_read(
-            retries={name: slot_between(before.get(name), counters[name], 0, 0).retries for name in known},
-            waiting={
-                name: held.get((name, WAIT_SERVER), 0) if not servers.get(name, (0, 0))[0] else 0 for name in waits
-            },
+            retries={name: slots.get(name, _QUIET).retries for name in servers.keys() & counters.services.keys()},
+            waiting={name: each.active if name in down else 0 for name, each in counters.waits.items()},
         )
 
     def _new_changes(self) -> Iterator[tuple[str, str]]:
@@ -166,6 +196,28 @@ class TrafficRecorder:
         new = self.events.newest(count - self._seen)
         self._seen = count
         return ((event["event"], str(event.get("trace", ""))) for event in new if event["event"] in CHANGES)
+
+
+def _counters_in(response: str) -> _Counters:
+    info, _, tables = response.partition("\n\n")
+    services, blank, waits = tables.partition("\n\n")
+    return _Counters(parse_info(info).pid, service_counters_in(services + blank), service_counters_in(waits))
+
+
+_QUIET = Slot(0, 0, 0, 0, None, 0, 0)
+
+
+def _increases(before: Mapping[str, ServiceCounters], after: Mapping[str, ServiceCounters]) -> Mapping[str, Slot]:
+    """Return what the services did whose counters have changed."""
+    return {
+        name: slot_between(before.get(name), each, 0, 0) for name, each in after.items() if each != before.get(name)
+    }
+
+
+def _sample(now: float, backend: Slot, waited: Slot) -> Sample:
+    """Count each request once: one that waits passes a backend again, and there it meets a server."""
+    requests, errors = backend.requests - waited.requests, backend.server_errors - waited.server_errors
+    return Sample(now, max(0, requests), max(0, errors))
 
 
 def traffic_answer(history: TrafficHistory, now: float) -> schema.TrafficHistory:

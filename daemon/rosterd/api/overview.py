@@ -10,7 +10,7 @@ import re
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import count
 from typing import Any, Final, TypeAlias
@@ -23,6 +23,7 @@ from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
 from rosterd.reconcile.report import Report
+from rosterd.services.degradation import Errors
 from rosterd.settings import ServiceSettings
 
 Labels: TypeAlias = frozenset[Hashable]
@@ -111,6 +112,8 @@ class Overview:
     members_version: int
     servers: Mapping[str, Names]
     servers_version: tuple[int, ...]
+    degraded: Mapping[str, Errors] = field(default_factory=dict)
+    """The services with too many 5xx responses. The control loop neither knows them nor acts on them."""
 
     @property
     def backends(self) -> tuple[Backend, ...]:

@@ -42,7 +42,7 @@ EDIT_REJECTED, ACTION_FAILED, NOT_APPLIED = "edit rejected", "apply failed", "no
 CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state ignored", "fallback"
 SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
 DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
-DOWN, KEPT, MANUAL_STATE = "down", "kept", "manual override"
+DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 
 OPEN_GOSSIP = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
@@ -68,7 +68,7 @@ class Trouble:
 def troubles_of(status: Json) -> tuple[Trouble, ...]:
     """Return all problems, the urgent ones first."""
     kinds: dict[str, list[Trouble]] = {}
-    for source in _of_balancer, _of_certificates, _of_services, _of_servers, _of_members:
+    for source in _of_balancer, _of_certificates, _of_services, _of_requests, _of_servers, _of_members:
         for trouble in source(status):
             kinds.setdefault(trouble.kind, []).append(trouble)
     found: list[Trouble] = []
@@ -136,6 +136,12 @@ def _of_services(status: Json) -> Iterator[Trouble]:
             yield Trouble(SPILLED, f"{text}; {zone['spilled_ratio']:.0%} of requests go to other zones", node=name)
 
 
+def _of_requests(status: Json) -> Iterator[Trouble]:
+    for service in filter(_is_degraded, status["services"]):
+        text = f"more than {service['degraded']['limit'] * 100:g}% of its requests get a 5xx response"
+        yield Trouble(DEGRADED, f"{service['name']}: {text}", urgent=True)
+
+
 def _of_servers(status: Json) -> Iterator[Trouble]:
     """Yield the problems of the servers that the response lists."""
     groups: dict[tuple[str, str, str], list[tuple[Json, str]]] = {}
@@ -198,12 +204,18 @@ def health_of(status: Json) -> Verdict:
     for applies, one, many, mood in (
         (is_down, "service {} is down", "{} services are down", Mood.BAD),
         (has_too_few, "{}: too few servers up", "{} services: too few servers up", Mood.BAD),
+        (
+            _is_degraded,
+            "service {} is degraded: {degraded[error_ratio]:.0%} 5xx",
+            "{} services are degraded",
+            Mood.WARN,
+        ),
         (_is_in_panic, "{}: panic mode", "{} services: panic mode", Mood.WARN),
         (has_only_static_up, "{}: only static servers up", "{} services: only static servers up", Mood.WARN),
         (has_only_canary_up, "{}: only its canary up", "{} services: only their canaries up", Mood.WARN),
     ):
-        if names := [service["name"] for service in services if applies(service)]:
-            return Verdict(one.format(names[0]) if len(names) == 1 else many.format(len(names)), mood)
+        if found := list(filter(applies, services)):
+            return Verdict(many.format(len(found)) if found[1:] else one.format(found[0]["name"], **found[0]), mood)
     if _lacks_certificate(status):
         return Verdict("HTTPS has no valid certificate", Mood.WARN)
     states = sum(map(states_in, services), Counter())
@@ -217,6 +229,10 @@ def health_of(status: Json) -> Verdict:
 def _lacks_certificate(status: Json) -> bool:
     found = status.get("certificates") or {"total": 0}
     return bool(found["total"] and found.get("valid") == 0)  # a daemon of 0.1.0 does not count them
+
+
+def _is_degraded(service: Json) -> bool:
+    return bool(service.get("degraded"))
 
 
 def _is_in_panic(service: Json) -> bool:
@@ -262,6 +278,7 @@ REMEDIES: Mapping[str, Remedy] = {
     HAPROXY: Remedy("haproxy-is-lost", "rosterd check"),
     NOT_READY: Remedy("rosterd-is-not-ready", "rosterd status"),
     NOT_SERVING: Remedy("a-service-does-not-serve", _EXPLAIN),
+    DEGRADED: Remedy("a-service-is-degraded", "rosterd events"),
     GUARD: Remedy("the-guard-is-engaged", "rosterd members"),
     GUARD_OVERRIDDEN: Remedy("the-guard-is-engaged", "rosterd members"),
     EDIT_REJECTED: Remedy("an-edit-is-rejected", "rosterd check"),

@@ -642,6 +642,17 @@ class Canary(TypedDict):
     """Number of its servers that take new requests."""
 
 
+class Degraded(TypedDict):
+    """Why a service is degraded although servers take its requests: too many get a 5xx response."""
+
+    limit: float
+    """The share of 5xx responses that is exceeded, `services.degraded_ratio`."""
+    requests: Annotated[int, VOLATILE]
+    """Number of the recent requests that were judged: those of the last 10 to 60 seconds."""
+    error_ratio: Annotated[float, VOLATILE]
+    """The share of them that got a 5xx response, HAProxy's own included."""
+
+
 class Service(Traffic):
     """A service of the settings."""
 
@@ -665,6 +676,8 @@ class Service(Traffic):
     `proxy.max_checks_per_s`: 1, 2, 4 and so on."""
     states: ServerStates
     """Number of discovered servers, by state."""
+    degraded: Degraded | None
+    """Null unless too many of its requests get a 5xx response."""
     zone: Zone | None
     """The zone that the service prefers; null without `services.prefer`, or if the balancer's agent lacks that tag."""
     ejected: list[Ejected]

@@ -43,6 +43,7 @@ from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
+from rosterd.services.degradation import Errors
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Weights
@@ -115,7 +116,7 @@ def _health_age_s(health: Health | None, now: float, traffic: Figures | None) ->
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:
     """Return each service with an empty list of servers."""
-    serving, known = overview.serving, _Known.of(overview.report, _canaries(overview))
+    serving, known = overview.serving, _Known.of(overview)
     return [
         _service(overview.report, reading, each.service, serving.get(each.service), _states(overview, each), known)
         for each in overview.backends
@@ -154,9 +155,11 @@ class _Known:
     leaving: Mapping[str, Sequence[tuple[str, float]]]
     template_servers: Mapping[str, Sequence[str]]
     canaries: Mapping[str, schema.Canary]
+    degraded: Mapping[str, Errors]
 
     @classmethod
-    def of(cls, report: Report, canaries: Mapping[str, schema.Canary]) -> _Known:
+    def of(cls, overview: Overview) -> _Known:
+        report = overview.report
         leaving: dict[str, list[tuple[str, float]]] = {}
         for (service, name), since in sorted(report.departed.items()):
             leaving.setdefault(service, []).append((name, since))
@@ -165,7 +168,9 @@ class _Known:
             if name != WAIT_SERVER:
                 own.setdefault(service, []).append(name)
         default = default_service(report.services, report.unrouted)
-        return cls({each.name: each for each in report.services}, default, leaving, own, canaries)
+        return cls(
+            {each.name: each for each in report.services}, default, leaving, own, _canaries(overview), overview.degraded
+        )
 
 
 def _service(
@@ -188,6 +193,7 @@ def _service(
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
         "states": states,
+        "degraded": _degraded(known.degraded.get(service), settings) if settings and serving else None,
         "zone": _zone(weights),
         "ejected": _ejected(report, weights) if weights else [],
         "checks_ignored": len(weights.panic_mode.ignored) if weights else 0,
@@ -203,6 +209,12 @@ def _waiting(reading: Reading, service: str, serving: int | None) -> int:
     """Return the requests behind the backup server; once a server is back, these are being served."""
     figures = reading.of_server(service, WAIT_SERVER)
     return figures.sessions if figures and not serving else 0
+
+
+def _degraded(errors: Errors | None, settings: ServiceSettings) -> schema.Degraded | None:
+    if errors is None or not settings.degraded_ratio:
+        return None
+    return {"limit": settings.degraded_ratio, "requests": errors.requests, "error_ratio": round(errors.ratio, 3)}
 
 
 def _zone(weights: Weights | None) -> Zone | None:

@@ -142,7 +142,7 @@ def service_state(service: Json) -> tuple[str, Mood]:
     states = states_in(service)
     if is_down(service):
         return "down", Mood.BAD
-    limited = service.get("ejected") or service.get("checks_ignored") or has_too_few(service)
+    limited = any(map(service.get, ("degraded", "ejected", "checks_ignored"))) or has_too_few(service)
     if states["down"] or limited or has_only_static_up(service) or has_only_canary_up(service):
         return "degraded", Mood.WARN
     if states["up"]:
@@ -272,6 +272,8 @@ def _setup(routing: Json) -> str:
 
 
 def _service_notes(service: Json) -> Iterator[str]:
+    if degraded := service.get("degraded"):
+        yield f"{degraded['error_ratio']:.0%} of the last {degraded['requests']:,} requests got a 5xx response"
     if has_too_few(service) and not is_down(service):
         yield f"below min_servers = {service['min_servers']}"
     if is_switched(service) or has_only_canary_up(service):

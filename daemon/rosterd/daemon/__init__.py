@@ -20,8 +20,8 @@ from pathlib import Path
 import structlog
 
 from rosterd import __version__
-from rosterd.admin.sources import ANSWER_WITHIN_S, DataSources, Readers, on_demand
-from rosterd.admin.traffic import TrafficRecorder
+from rosterd.admin.sources import DataSources, Readers, on_demand
+from rosterd.admin.traffic import SAMPLE_WITHIN_S, TrafficRecorder
 from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
@@ -140,9 +140,10 @@ def _data_sources(
 def _traffic_recorder(proxy: ProxySettings, sources: DataSources) -> TrafficRecorder:
     return TrafficRecorder(
         history=sources.traffic_history,
+        error_watch=sources.error_watch,
         events=sources.history,
         report=sources.report,
-        socket=HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S),
+        socket=HAProxySocket(proxy.runtime_socket, SAMPLE_WITHIN_S),
         clock=time.monotonic,
         metrics=sources.metrics,
     )

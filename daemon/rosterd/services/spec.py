@@ -144,6 +144,21 @@ ErrorLimit = Annotated[
     AfterValidator(_refuse_without_responses),
 ]
 
+DEFAULT_DEGRADED_RATIO = 0.05
+
+DegradedRatio = Annotated[
+    float,
+    Field(
+        ge=0,
+        lt=1,
+        description="The service is reported as degraded while clearly more than this part of its requests, and at "
+        "least 5 of them in a minute, get a 5xx response. Its traffic is not affected. 0 disables this",
+    ),
+    AfterValidator(
+        lambda ratio, info: ratio if ratio == DEFAULT_DEGRADED_RATIO else _refuse_without_responses(ratio, info)
+    ),
+]
+
 MaxEjectedRatio = Annotated[
     float,
     Field(
@@ -357,6 +372,7 @@ class ServiceSettings(Section):
     slow_start_s: SlowStart = 0.0
     error_limit: ErrorLimit = 0.0
     max_ejected_ratio: MaxEjectedRatio = 0.3
+    degraded_ratio: DegradedRatio = DEFAULT_DEGRADED_RATIO
     tags: Tags = Field(
         {},
         validate_default=True,

@@ -150,7 +150,7 @@ class ServiceCounters:
 
     `client_errors` and `server_errors` are answers with 4xx and 5xx, HAProxy's own included; both are 0 for a TCP
     service. `retries` is the number of attempts that went to another server, or to the same one again. `mean_ms` is the
-    mean time to the first byte of the last 1,024 answers.
+    mean time to the first byte of the last 1,024 answers. `active` are the requests in progress.
     """
 
     requests: int
@@ -158,21 +158,27 @@ class ServiceCounters:
     server_errors: int
     retries: int
     mean_ms: int
+    active: int = 0
 
 
 def service_counters_in(text: str) -> Mapping[str, ServiceCounters]:
-    """Parse the response to `SHOW_SERVICES`. Raises `ProxyGarbled`."""
+    """Parse the response to `SHOW_SERVICES`, or one with a single server of each service. Raises `ProxyGarbled`."""
     rows = stat_rows(
         SHOW_SERVICES,
         text,
         texts=("pxname", "hrsp_4xx", "hrsp_5xx", "rtime"),
-        numbers=("stot", "wretr", "wredis"),
+        numbers=("stot", "wretr", "wredis", "scur"),
     )
     return {
         service: ServiceCounters(
-            int(requests), _optional(refused), _optional(failed), int(retried) + int(moved), _optional(mean)
+            int(requests),
+            _optional(refused),
+            _optional(failed),
+            int(retried) + int(moved),
+            _optional(mean),
+            int(active),
         )
-        for service, refused, failed, mean, requests, retried, moved in rows
+        for service, refused, failed, mean, requests, retried, moved, active in rows
     }
 
 
