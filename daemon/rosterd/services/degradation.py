@@ -60,4 +60,5 @@ def errors_after(before: Errors, sample: Sample, limit: float) -> Errors:
         is_clear = abs(excess) > MARGIN * sqrt(recent.requests * limit * (1 - limit))
         if is_clear and (excess < 0 or recent.errors >= MIN_ERRORS):
             return Errors(recent.samples, is_degraded=excess > 0)
-    return Errors(samples, before.is_degraded and recent.errors >= MIN_ERRORS and recent.ratio >= limit)
+    whole = Errors(samples)
+    return Errors(samples, before.is_degraded and whole.errors >= MIN_ERRORS and whole.ratio >= limit)
