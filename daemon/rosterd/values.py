@@ -18,6 +18,8 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 from rosterd.model import Endpoint
 from rosterd.paths import UNIX_PREFIX
 from rosterd.serf.seeds import parse_seed
+from rosterd_node.route_syntax import WILDCARD, check_host_length, host_name
+from rosterd_node.tags import plain_name
 
 
 class Section(BaseModel):
@@ -89,14 +91,6 @@ def _countable(connections: int) -> int:
 
 Countable = unless_stored(_countable)
 """A number of connections that fits HAProxy's 32-bit integer."""
-
-MAX_HOST_NAME = 253
-
-
-def check_host_length(name: str) -> None:
-    if len(name) > MAX_HOST_NAME:
-        raise ValueError(f"has {len(name):,} characters, and the limit of a host name is {MAX_HOST_NAME}: shorten it")
-
 
 MAX_SERVICES = 10_000
 
@@ -254,9 +248,6 @@ def _loopback(value: str) -> str:
 LoopbackBind = Annotated[Word, AfterValidator(_loopback)]
 """`address:port` on loopback."""
 
-WILDCARD = "*."
-"""Prefix of a host name that matches all names with the same end."""
-
 
 def as_clients_send(value: str) -> str:
     """Return a typed host name without surrounding spaces, and in its `xn--` form."""
@@ -274,19 +265,9 @@ def as_clients_send(value: str) -> str:
 
 def _host_name(value: str) -> str:
     value = as_clients_send(value)
-    name = value.removeprefix(WILDCARD)
     if value == "*":
         raise ValueError("'*' is every host: leave hosts out, and make the service the first one")
-    if "*" in name:
-        raise ValueError(f"'{value}': a wildcard is a first label alone, such as *.example.org")
-    if name.endswith("."):
-        raise ValueError(f"'{value}' ends with a dot, and clients send none: leave it out")
-    check_host_length(name)
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", name):
-        raise ValueError(
-            f"'{value}' is not a host name as clients send it, without a port, such as www.example.org or *.example.org"
-        )
-    return value
+    return host_name(value)
 
 
 HostName = Annotated[str, AfterValidator(_host_name)]
@@ -321,15 +302,6 @@ def _tag_name(value: str) -> str:
     if hasattr(dict, value):
         raise ValueError(f"'{value}' cannot be the name of a tag in templates: choose another one")
     return plain_name(value)
-
-
-def plain_name(value: str) -> str:
-    """Accept the name of a service or a tag."""
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", value):
-        raise ValueError(
-            f"{value[:80]!r} is not a name: write 1 to 64 letters, digits, '.', '_' and '-', a letter or digit first"
-        )
-    return value
 
 
 TagName = Annotated[str, AfterValidator(_tag_name)]

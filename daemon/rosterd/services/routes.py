@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple, TypeAlias
 
-from rosterd.services.spec import DOT_SEGMENT, ServiceSettings
-from rosterd.values import WILDCARD
+from rosterd.services.spec import ServiceSettings
+from rosterd_node.route_syntax import DOT_SEGMENT, WILDCARD
 
 Unrouted = Literal["not_found", "first_service"] | None
 

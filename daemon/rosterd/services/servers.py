@@ -13,7 +13,8 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 
 from rosterd.services.keys import honoured
-from rosterd.values import PathWord, PlainHostName, PositiveSeconds, Section, plain_name, split_host_port
+from rosterd.values import PathWord, PlainHostName, PositiveSeconds, Section, split_host_port
+from rosterd_node.tags import plain_name
 
 GRPC_CHECK_PATH: Final = "/grpc.health.v1.Health/Check"
 """A gRPC server may reset or ignore a GET, but responds to any call, even one that it does not implement."""

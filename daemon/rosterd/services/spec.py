@@ -30,12 +30,12 @@ from rosterd.values import (
     TagName,
     TagPattern,
     Word,
-    check_host_length,
-    plain_name,
     unless_stored,
 )
+from rosterd_node.route_syntax import MAX_PATH_PREFIX, check_host_length, check_path, one_literal_prefix, path_prefix
+from rosterd_node.tags import VALUE, plain_name
 
-ANY_VALUE = "[A-Za-z0-9._:/-]{1,64}"
+ANY_VALUE = VALUE.pattern
 """The values of the tag `prefer`, unless `tags` has another expression for it."""
 
 
@@ -226,12 +226,6 @@ def _status_list(value: object) -> object:
     return ",".join(ranges)
 
 
-def _check_path(path: str) -> str:
-    if not re.fullmatch(r"/([A-Za-z0-9._~!$&()*+,;=:@/?-]|%[0-9A-Fa-f]{2})*", path):
-        raise ValueError(f"{path[:80]!r} is not a path: begin it with /, and percent-encode blanks and quotes")
-    return path
-
-
 def _check_host(host: str) -> str:
     check_host_length(host.partition(":")[0])
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,252}(:[0-9]{1,5})?", host):
@@ -239,41 +233,13 @@ def _check_host(host: str) -> str:
     return host
 
 
-DOT_SEGMENT = re.compile(r"([/\\]|%2f|%5c)(\.|%2e){2}($|[/\\;#]|%2f|%5c|%3b)", re.IGNORECASE)
-"""A `..` segment in any form that a server might resolve. The shipped template has the same expression."""
-
 MAX_ROUTES = 100_000
 """Maximum of the hosts of one service times its paths."""
 
 
-def _path_prefix(path: str) -> str:
-    if "*" in path:
-        raise ValueError(f"{path!r} has a wildcard: write the prefix alone, such as /api, which also matches /api/v1")
-    if not re.fullmatch(r"/|(/([A-Za-z0-9._~:@+=,-]|%[0-9A-Fa-f]{2})+)+/?", path):
-        raise ValueError(
-            f"{path!r} is not a path prefix: write one such as /api/v1, without a query or //, and percent-encode "
-            "all but letters, digits and ._~:@+=,-"
-        )
-    if DOT_SEGMENT.search(path) or "/./" in f"{path}/":
-        raise ValueError(
-            f"{path!r} has a segment . or .., which clients do not send: write the path that it stands for"
-        )
-    return path.rstrip("/") or "/"
-
-
-def _one_literal_prefix(path: str) -> str:
-    """A comma or a colon may be part of a path, as in /maps/@1,2 and /jobs:run, but not in these places."""
-    if re.search(r",\s*(/|$)", path):
-        raise ValueError(f"{path!r} is not one prefix")
-    if found := re.search(r"/(:[A-Za-z_]\w*\??|\{.*\}|<.*>|\[.*\])(/|$)", path):
-        raise ValueError(
-            f"{path!r} has the parameter {found[1]}, but a prefix is literal: write "
-            f'"{path[: found.start()] or "/"}", which matches every path below it'
-        )
-    return path
-
-
-PathPrefix = Annotated[str, Field(max_length=255), unless_stored(_one_literal_prefix), AfterValidator(_path_prefix)]
+PathPrefix = Annotated[
+    str, Field(max_length=MAX_PATH_PREFIX), unless_stored(one_literal_prefix), AfterValidator(path_prefix)
+]
 
 
 class CheckSettings(Section):
@@ -285,7 +251,7 @@ class CheckSettings(Section):
         "with mode http",
     )
     method: Literal["HEAD", "GET", "OPTIONS"] = Field("GET", description="Method of the request; only with mode http")
-    path: Annotated[str, AfterValidator(_check_path)] | None = Field(
+    path: Annotated[str, AfterValidator(check_path)] | None = Field(
         None,
         description="Path of the request; only with mode http. Without it, the check requests / and only asks whether "
         "the application is alive",

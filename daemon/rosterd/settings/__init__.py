@@ -31,7 +31,8 @@ from rosterd.settings.sections import (
     SerfSettings,
     TlsSettings,
 )
-from rosterd.values import WILDCARD, bind_endpoints, split_host_port
+from rosterd.values import bind_endpoints, split_host_port
+from rosterd_node.route_syntax import WILDCARD
 
 __all__ = [
     "NEEDS_RESTART",
