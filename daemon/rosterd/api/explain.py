@@ -14,7 +14,7 @@ from itertools import takewhile
 from string import punctuation
 from urllib.parse import quote, urlsplit
 
-from rosterd.api import schema
+from rosterd.api import schema, server_remedies
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -168,6 +168,8 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     if server.is_by_hand:
         remedy = f"run `set server {service}/{server.name} state ready` on its runtime socket"
         return _fails("state", f"manually set to {server.state.value} in HAProxy", remedy=remedy, service=service)
+    if server.state is not AdminState.READY and server_remedies.is_out_for_health(member, service):
+        return _fails("state", server_remedies.UNHEALTHY, remedy=server_remedies.UNHEALTHY_REMEDY, service=service)
     if server.state is not AdminState.READY:
         tag, name = ("state", server.name) if is_whole_node else (f"state.{service}", f"{server.name}/{service}")
         text = f"tagged {tag}={server.state.value}"
@@ -238,6 +240,10 @@ def _check_target(report: Report, name: str, seen: RunningServer) -> str:
     return f"the settings send the check to port {check.port or seen.port} with {host} and expect {check.status}; "
 
 
+def _has_check_port(report: Report, service: str) -> bool:
+    return any(each.name == service and each.check.port for each in report.services)
+
+
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     target = _check_target(report, service, seen)
     if not seen.checked:
@@ -247,6 +253,8 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.up:
         others = _OTHER_SETTINGS.get(seen.check_failure, "")
         remedy = f"{target}if the server is healthy, change {others}services.check"
+        if seen.check_failure is CheckFailure.REFUSED and not _has_check_port(report, service):
+            remedy = server_remedies.when_refused(report.table.entries[seen.name].subject, service, seen.port) or remedy
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _passes("check", "passing", setting="services.check", service=service)
 

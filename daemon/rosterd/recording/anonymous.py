@@ -36,7 +36,7 @@ from rosterd.services.keys import PUBLIC, marked
 from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.values import STORED
-from rosterd_node.tags import NUMBER
+from rosterd_node.tags import HEALTH, NUMBER, is_unhealthy
 
 HARMLESS_OF_SERVICE: Final = marked(ServiceSettings, PUBLIC)
 
@@ -214,6 +214,8 @@ class _Anonymizer:
         raw = stripped_tags({tag.encode("latin-1"): value.encode("latin-1") for tag, value in recorded.items()})
         tags = {printable(tag): printable(value) for tag, value in raw.items()}
         kept = dict(self._tag(tag, value) for tag, value in tags.items() if tag in self._matched or self._kind(tag))
+        if is_unhealthy(tags):
+            kept[HEALTH] = tags[HEALTH]
         for tag, pattern in self._patterns:
             if tag in tags:
                 value = template_tags(tags, {tag: pattern})[tag]

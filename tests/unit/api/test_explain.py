@@ -57,6 +57,7 @@ def report(*records: MemberRecord, view: PolicyInput = EMPTY, runs: Mapping[str,
 
 WEB = record("web-1")
 DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}
+UNHEALTHY = {"registrar.health": "unhealthy"}
 MANUAL = PolicyInput(served={}, answering={}, health_score=0, overrides={("nodes", "web-1"): AdminState.MAINT})
 FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
@@ -85,6 +86,8 @@ REASONS = {
     "damping": (report(*OTHERS, WEB, view=FLAPS), "damped for flapping, for another 40 s: find out why"),
     "room": (report(*OTHERS, WEB), "the service is full (max_servers = 2): raise services.max_servers"),
     "drain": (report(record("web-1", state="drain")), "tagged state=drain: run `rosterd ready web-1`"),
+    "unhealthy": (report(record("web-1", **UNHEALTHY)), "Docker calls its container unhealthy: `docker inspect`"),
+    "unhealthy and drained": (report(record("web-1", state="drain", **UNHEALTHY)), "tagged state=drain"),
     "manual state": (
         report(WEB, view=MANUAL),
         "manually set to maint in HAProxy: run `set server nodes/web-1 state ready`",
@@ -340,3 +343,18 @@ def test_first_stage_of_a_url_or_host(name, redirect, first):
 def test_remedy_for_a_failed_check_names_the_settings_that_may_cause_it(failure, keys):
     reason = explanation(report(WEB, runs={"web-1": {**DOWN, "check_failure": failure}}), "web-1")["reason"]
     assert {key for key in ("server_tls", "protocol") if f"services.{key}" in reason} == keys
+
+
+@pytest.mark.parametrize(
+    ("tags", "words"),
+    [
+        ({"port": "80"}, "the tag port to its port"),
+        ({"registrar": "a/1", "port.nodes": "80"}, "the label rosterd.port.nodes to its port"),
+        ({"registrar": "a/1"}, "the label rosterd.port to its port (3000 is the default, from services.port)"),
+        ({"registrar": "a/1", "port": "80", "registrar.port": "image"}, "(80 is the default, which its image exposes)"),
+    ],
+)
+def test_remedy_for_a_refused_connection_names_the_source_of_the_port(tags, words):
+    reason = explanation(report(record("web-1", **tags), runs={"web-1": DOWN}), "web-1")["reason"]
+    assert "on 0.0.0.0" in reason
+    assert reason.endswith(words)
