@@ -14,6 +14,7 @@ Rules:
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 from collections import deque
 from collections.abc import AsyncIterator, Callable
@@ -205,7 +206,7 @@ class Connection(asyncio.Protocol):
             return
         self._end = error
         if self._transport is not None:
-            self._transport.abort()
+            hang_up(self._transport)
         for timer in (self._overdue, self._heartbeat):
             if timer is not None:
                 timer.cancel()
@@ -310,6 +311,13 @@ async def open_connection(address: tuple[str, int], deadlines: Deadlines) -> Con
     except OSError as error:
         raise AgentUnreachable(reason_of(error)) from error
     return connection
+
+
+def hang_up(transport: asyncio.Transport) -> None:
+    """Close at once. Unread data makes that a reset, which the agent logs as an error unless the end has come first."""
+    with contextlib.suppress(OSError):
+        transport.write_eof()
+    transport.abort()
 
 
 def reason_of(error: OSError) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -136,13 +136,29 @@ async def ask_balancers(
     """
     responses: dict[str, bytes] = {}
     with serf_errors(), contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(2 * within), connect(address, auth_key=auth_key) as agent:
-            async for record in agent.query(query, payload, within=within, tags=BALANCERS):
+        async with asyncio.timeout(2 * within), contextlib.AsyncExitStack() as stack:
+            agent = await stack.enter_async_context(connect(address, auth_key=auth_key))
+            records = await stack.enter_async_context(agent.query(query, payload, within=within, tags=BALANCERS))
+            async for record in records:
                 if isinstance(record, QueryAnswer) and record.sender in names:
                     responses.setdefault(record.sender, record.payload)
                 if len(responses) == len(names):
+                    task = asyncio.create_task(_read_to_end(records, stack.pop_all(), within))
+                    _ending_queries.add(task)
+                    task.add_done_callback(_ending_queries.discard)
                     break
     return responses
+
+
+_ending_queries: Final[set[asyncio.Task[None]]] = set()
+
+
+async def _read_to_end(records: AsyncIterable[object], connection: contextlib.AsyncExitStack, within: float) -> None:
+    """Stay connected until a query ends: the agent cannot cancel it, and logs an error if its client is gone."""
+    with suppress(serf_rpc.SerfRpcError, TimeoutError):
+        async with connection, asyncio.timeout(2 * within):
+            async for _ in records:
+                pass
 
 
 WITHIN_S: Final = 10.0

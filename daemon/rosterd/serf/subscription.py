@@ -19,7 +19,7 @@ from rosterd.errors import SerfAuthRefused, SerfError, SerfUnreachable
 from rosterd.serf.rpc import Snapshots, serf_error
 from rosterd.system.timing import backoff
 from serf_rpc import AgentUnreachable, OutOfStep, SerfRpcError
-from serf_rpc.connection import reason_of
+from serf_rpc.connection import hang_up, reason_of
 from serf_rpc.rhythm import Rhythm
 from serf_rpc.session import BecameLive, JoinBegun, MemberList, Session, SessionEvent
 
@@ -272,7 +272,7 @@ class _Binding(asyncio.BufferedProtocol):
             self._timer.cancel()
             self._timer = None
         if self._transport is not None:
-            self._transport.abort()
+            hang_up(self._transport)
         self._session.close()
         if not self.ended.done():
             self.ended.set_result(error)
