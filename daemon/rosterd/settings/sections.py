@@ -246,6 +246,11 @@ class ProxySettings(Section):
     syslog_socket: SocketPath | None = Field(
         Path("/dev/log"), description="Socket that receives the access log; empty turns the access log off"
     )
+    access_log_format: Literal["text", "json"] = Field(
+        "text",
+        description="HAProxy's usual text; or [one JSON object](logs.md#the-access-log) for each request, with an id "
+        "that servers get in `X-Request-Id`",
+    )
     error_503_file: PathWord | None = Field(
         None,
         description="A file with the response that clients get while a service has no server: a complete HTTP message, "
