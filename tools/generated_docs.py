@@ -68,6 +68,8 @@ Without a file every key has its default.
 - Each key is also an environment variable, `ROSTERD_SECTION__KEY`, which takes precedence over the file. A list is
   given with commas, `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`, or as JSON. The services are JSON:
   `ROSTERD_SERVICES='[{"name": "app", "port": 8080}]'`.
+- `ROSTERD_OVERRIDES` names optional files, separated by colons, whose keys replace those of the settings file. A list
+  such as `[[services]]` is replaced as a whole. If the daemon starts while they are invalid, it uses the last good ones.
 - Unknown keys, and variables that name no section, are refused. All mistakes are reported together, each with its key;
   `rosterd check` does that without starting anything.
 - [Keys of earlier releases](upgrade.md#renamed) still work, with a warning. `version = 1` at the top of the file is

@@ -5,6 +5,7 @@ Vocabulary: what an operator writes, what the daemon keeps, and what is gone wit
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 ETC = Path("/etc/rosterd")
@@ -20,7 +21,10 @@ ENV_PREFIX = "ROSTERD_"
 """Precedes the names of the variables that are settings."""
 
 SETTINGS_VARIABLE = f"{ENV_PREFIX}SETTINGS"
-"""Names the settings file, for commands; the one variable of ours that is no key."""
+"""Names the settings file, for commands."""
+
+OVERRIDES_VARIABLE = f"{ENV_PREFIX}OVERRIDES"
+"""Names optional files whose keys replace those of the settings file. These two variables are no keys."""
 
 HOST_MAP_SUFFIX = ".hosts"
 """What the name of the map of host names has behind that of HAProxy's configuration file."""
@@ -42,3 +46,8 @@ UNIX_PREFIX = "unix:"
 
 ADMIN_LISTEN = "127.0.0.1:9780"
 """Where the admin interface listens."""
+
+
+def override_files(environ: Mapping[str, str]) -> tuple[Path, ...]:
+    """Return the override files, whether or not they exist; a later one wins."""
+    return tuple(Path(name.strip()) for name in environ.get(OVERRIDES_VARIABLE, "").split(":") if name.strip())

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, TemplateFiles
+from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision
@@ -176,6 +177,7 @@ class Loop:
             Dependencies(
                 edits=self.edits,
                 good_template=GoodTemplate(self.directory),
+                good_overrides=GoodOverrides(self.directory),
                 renderer=IncrementalRenderer(self.renderer),
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),

@@ -24,7 +24,7 @@ from rosterd import compat
 from rosterd.admin.client import ask, follow
 from rosterd.api.problems import severity_of
 from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
-from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX
+from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX, override_files
 from rosterd.system.files import read_text
 
 
@@ -53,6 +53,9 @@ def _as_written(settings_file: Path | None) -> AdminAddress | None:
         return None
     if not isinstance(written, dict):
         return None
+    for path in override_files(os.environ):
+        with contextlib.suppress(OSError, ValueError, RecursionError, TypeError):  # absent, or rejected by the daemon
+            written |= tomllib.loads(read_text(path)).get("admin", {})
     listen = variables.get(f"{section}__LISTEN", written.get("listen", ADMIN_LISTEN))
     certificate = variables.get(f"{section}__TLS_CERTIFICATE_FILE", written.get("tls_certificate_file", ""))
     if not isinstance(listen, str) or not isinstance(certificate, str):

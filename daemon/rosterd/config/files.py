@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -10,7 +11,7 @@ from pathlib import Path
 from rosterd import compat
 from rosterd.config.template import MAX_SOURCE, SHIPPED_PREFIX, Part, Template, plain_includes
 from rosterd.errors import SettingsError, TemplateError
-from rosterd.paths import SETTINGS_FILE
+from rosterd.paths import SETTINGS_FILE, override_files
 from rosterd.settings import Settings, load, old_names
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import decoded, read_regular
@@ -44,8 +45,8 @@ class Sources:
 
     @property
     def edited(self) -> tuple[Path, ...]:
-        """The settings file and the template file, without the files that the template includes."""
-        return tuple(path for path in (self.settings_file, self.template_file) if path is not None)
+        """The files of the settings and the template file, without the files that the template includes."""
+        return tuple(filter(None, (self.settings_file, *override_files(os.environ), self.template_file)))
 
     def settings(self) -> Settings:
         """Read the settings. Raises `SettingsError` with all mistakes in them."""

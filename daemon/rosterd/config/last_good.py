@@ -123,7 +123,7 @@ def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
             raise ValueError(f"the file is damaged (it has no template with parts): {remedy}")
 
 
-async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Renderer) -> Rollout:
+async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Renderer, good_settings: Settings | None = None) -> Rollout:
     """Return the rollout at the start: from the template on disk, or from the last good one if that is broken.
 
     Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
@@ -131,9 +131,11 @@ async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Rende
     """
     check_state_dir(settings.proxy.state_dir)
     kept = GoodTemplate(settings.proxy.state_dir).read()
-    if kept is None or (not text.error and text.template() == kept):  # as at each start without an edit
+    good_settings = good_settings or settings
+    is_unchanged = good_settings == settings and not text.error and text.template() == kept
+    if kept is None or is_unchanged:
         return Rollout(await renderer.revision(settings, text.template()), None)
-    good = await _last_good(settings, kept, renderer)
+    good = await _last_good(good_settings, kept, renderer)
     try:
         revision = await renderer.revision(settings, text.template())
         if good is not None:

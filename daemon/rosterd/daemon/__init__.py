@@ -22,7 +22,7 @@ import structlog
 from rosterd import __version__
 from rosterd.admin.sources import DataSources, Readers, on_demand
 from rosterd.admin.traffic import SAMPLE_WITHIN_S, TrafficRecorder
-from rosterd.config.files import load_within
+from rosterd.config.good_overrides import FirstSettings, first_settings
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.daemon.admin_interface import admin_interface
@@ -58,7 +58,8 @@ PROCESS_ID_BYTES = 2
 
 def run(settings_file: Path | None, child: RenderChild) -> None:
     """Run the daemon until SIGTERM or SIGINT. Raises RosterdError if it cannot start. The caller closes `child`."""
-    settings = load_within(settings_file)
+    first = first_settings(settings_file)
+    settings = first.newest
     process_id = secrets.token_hex(PROCESS_ID_BYTES)
     history = EventBuffer(process_id, old_names=settings.log.event_names == "old")
     writer = LogWriter(sys.stderr.fileno())
@@ -69,7 +70,7 @@ def run(settings_file: Path | None, child: RenderChild) -> None:
     process = _Process(process_id, selector, history, limit, writer)
     try:
         with asyncio.Runner(loop_factory=partial(EventLoop, selector)) as runner:
-            runner.run(_run(settings_file, settings, process, Renderer(child)))
+            runner.run(_run(settings_file, first, process, Renderer(child)))
     finally:
         writer.close()
 
@@ -85,11 +86,11 @@ class _Process:
     writer: LogWriter
 
 
-async def _run(settings_file: Path | None, settings: Settings, process: _Process, renderer: Renderer) -> None:
+async def _run(settings_file: Path | None, first: FirstSettings, process: _Process, renderer: Renderer) -> None:
     """Build the daemon, and run its tasks until a signal or the end of one of them stops it."""
-    watcher = Watcher()
+    settings, watcher = first.newest, Watcher()
     flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
-    edits = await build_edits(settings_file, settings, renderer, watcher.follow)
+    edits = await build_edits(settings_file, first, renderer, watcher.follow)
     deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
     reconciler, metrics = Reconciler(deps), deps.journal.metrics
     old_workers = build_old_workers(settings.proxy, reconciler, metrics)

@@ -18,6 +18,7 @@ from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_serve
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
+from rosterd.config.good_overrides import FirstSettings, GoodOverrides
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import IncrementalRenderer, Renderer, combine_edit
 from rosterd.daemon.lifecycle import Part
@@ -50,9 +51,11 @@ log = structlog.get_logger(__name__)
 
 
 async def build_edits(
-    settings_file: Path | None, settings: Settings, renderer: Renderer, follow: Callable[[Iterable[Path]], object]
+    settings_file: Path | None, first: FirstSettings, renderer: Renderer, follow: Callable[[Iterable[Path]], object]
 ) -> Edits:
     """Read the template, and build the reader of later edits; `follow` is called with the files to watch."""
+    settings = first.newest
+    last_good = first.last_good if first.last_good != settings else None
     sources = Sources(settings_file, settings.proxy.template_file)
     text = template_within(sources)
     admission = Admission()
@@ -60,7 +63,7 @@ async def build_edits(
         settings = await admission.at_start(settings)
     except SettingsError:  # the first reading of the files reports it
         settings = without_https(settings)
-    rollout = await first_rollout(settings, text, renderer)
+    rollout = await first_rollout(settings, text, renderer, last_good)
     combine = partial(combine_edit, renderer, rollout)
     vet = partial(check_server_lines, renderer)
     return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit, vet)
@@ -76,6 +79,7 @@ def build_dependencies(
     return Dependencies(
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir),
+        good_overrides=GoodOverrides(proxy.state_dir),
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
         installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock),

@@ -21,6 +21,7 @@ import structlog
 from rosterd import __version__
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
+from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.revision import is_of_revision
@@ -76,6 +77,7 @@ class Dependencies:
 
     edits: Edits
     good_template: GoodTemplate
+    good_overrides: GoodOverrides
     renderer: IncrementalRenderer
     runtime: HAProxySocket
     installer: Installer
@@ -457,6 +459,7 @@ class Reconciler:
             self.rollout.prove(outcome.revision, self._clock())
             self.decider.commit(outcome)
         await self._deps.good_template.keep(outcome.revision.template)
+        await self._deps.good_overrides.keep(outcome.revision.settings.overrides)
 
     # --- running and stopping --------------------------------------------------------------------------------------
 

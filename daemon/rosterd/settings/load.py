@@ -9,6 +9,8 @@ import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
+from functools import reduce
+from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, get_args, get_origin
 
@@ -16,8 +18,9 @@ from pydantic import BaseModel, ValidationError
 
 from rosterd import compat
 from rosterd.errors import SettingsError
-from rosterd.paths import ENV_PREFIX, SETTINGS_VARIABLE
+from rosterd.paths import ENV_PREFIX, OVERRIDES_VARIABLE, SETTINGS_VARIABLE
 from rosterd.services.spec import ServiceSettings
+from rosterd.settings.overrides import Overrides, present_overrides
 from rosterd.settings.schema import Settings
 from rosterd.settings.sections import AdminSettings, PolicySettings
 from rosterd.settings.wording import reason_of
@@ -35,8 +38,7 @@ Location = tuple[int | str, ...]
 class Mistakes:
     """Words validation errors, naming the file or variable that each value came from."""
 
-    file: Path | None = None
-    content: Mapping[str, Any] = field(default_factory=dict)
+    files: Mapping[Path, Mapping[str, Any]] = field(default_factory=dict)
     variables: frozenset[str] = frozenset()
 
     def sentences(self, error: ValidationError, *section: str) -> list[str]:
@@ -56,7 +58,7 @@ class Mistakes:
             if new == _dotted(location) and not self._is_variable(location):
                 section, key = old.split(".")
                 given = (section, *location[1:-1], key)
-                if self._is_variable(given) or _contains(self.content, given):
+                if self._is_variable(given) or self._file_with(given):
                     return given
         return location
 
@@ -67,10 +69,16 @@ class Mistakes:
         if self._is_variable(location):
             return
         is_of_file = not any(variable.upper().startswith(section) for variable in self.variables)
-        if _contains(self.content, location[:1] if is_of_file else location):
-            yield str(self.file)
+        if file := self._file_with(location) or (is_of_file and self._file_with(location[:1])):
+            yield str(file)
         elif section in self.variables:
             yield section
+
+    def _file_with(self, location: Location) -> Path | None:
+        """Return the file whose value counts. A list counts as a whole."""
+        key = tuple(takewhile(lambda part: isinstance(part, str), location))
+        path = next((path for path, content in reversed([*self.files.items()]) if _contains(content, key)), None)
+        return path if path and _contains(self.files[path], location) else None
 
     def _is_variable(self, location: Location) -> bool:
         return _variable(location) in map(str.upper, self.variables)
@@ -275,28 +283,29 @@ def _is_list(kind: object) -> bool:
     return get_origin(kind) is tuple or any(map(_is_list, get_args(kind)))
 
 
-def load(path: Path | None) -> Settings:
-    """Read the settings from a file (None: from the defaults) and the environment.
+def load(path: Path | None, overrides: Overrides | None = None) -> Settings:
+    """Read the settings from a file (None: from the defaults), the override files unless given, and the environment.
 
     Raises:
         SettingsError: with every mistake, each named by its key, variable or file.
     """
     problems = list(_unknown_variables())
-    given: dict[str, Any] = {}
+    files: dict[Path, Mapping[str, Any]] = {}
     has_old_keys = False
     try:
-        given = _read_toml(path)
+        overrides = overrides or _read_overrides()
+        files = _files(path, overrides)
         # Each source is renamed on its own, so that a variable overrides the file whichever name either uses.
-        sources = copy.deepcopy(given), from_variables(os.environ)
+        sources = *(copy.deepcopy(dict(each)) for each in files.values()), from_variables(os.environ)
         for source in sources:
             found, conflicts = compat.rename_settings(source)
             has_old_keys |= bool(found)
             problems += conflicts
-        settings = Settings.model_validate(overridden(*sources))
+        settings = Settings.model_validate(reduce(overridden, sources)).read_from(overrides)
     except SettingsError as error:
         problems = [*error.problems, *problems]
     except ValidationError as error:
-        problems += Mistakes(path, given, frozenset(os.environ)).sentences(error)
+        problems += Mistakes(files, frozenset(os.environ)).sentences(error)
     else:
         if not problems:
             return _with_old_event_names(settings) if has_old_keys else settings
@@ -306,11 +315,11 @@ def load(path: Path | None) -> Settings:
 def old_names(path: Path | None) -> list[compat.OldName]:
     """Return the old keys in a file and in the environment; none if `load` cannot read them."""
     try:
-        in_file, _ = compat.rename_settings(_read_toml(path))
+        in_files = {file: compat.rename_settings(dict(each))[0] for file, each in _files(path).items()}
         in_variables, _ = compat.rename_settings(from_variables(os.environ))
     except SettingsError:
         return []
-    found = [compat.OldName(old, new, str(path)) for old, new in in_file.items()]
+    found = [compat.OldName(old, new, str(file)) for file, names in in_files.items() for old, new in names.items()]
     for old, new in in_variables.items():
         names = (variable_of(old), variable_of(new)) if variable_of(old) in os.environ else (old, new)
         found.append(compat.OldName(*names, "environment"))
@@ -325,17 +334,25 @@ def _with_old_event_names(settings: Settings) -> Settings:
 
 def load_admin(path: Path | None) -> AdminSettings:
     """Read the section `admin` alone, whatever the mistakes in others; SettingsError if that section is invalid."""
-    given = _read_toml(path)
+    files = _files(path)
     try:
-        return AdminSettings.model_validate(overridden(given, from_variables(os.environ)).get("admin", {}))
+        given = reduce(overridden, (*files.values(), from_variables(os.environ)))
+        return AdminSettings.model_validate(given.get("admin", {}))
     except ValidationError as error:
-        raise SettingsError(tuple(Mistakes(path, given, frozenset(os.environ)).sentences(error, "admin"))) from error
+        raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, "admin"))) from error
 
 
-def _read_toml(path: Path | None) -> dict[str, Any]:
+def _read_overrides() -> Overrides:
+    return Overrides({path: _read_toml(path) for path in present_overrides()})
+
+
+def _files(path: Path | None, overrides: Overrides | None = None) -> dict[Path, Mapping[str, Any]]:
+    """Return the keys of the settings file and of each override file."""
+    return {**({path: _read_toml(path)} if path else {}), **(overrides or _read_overrides()).tables}
+
+
+def _read_toml(path: Path) -> dict[str, Any]:
     """Return the keys of a file. An empty file is a mistake: `cp` leaves one when the disk is full."""
-    if path is None:
-        return {}
     try:
         text = read_text(path, MAX_SETTINGS_BYTES)
         if not text.strip():
@@ -355,7 +372,8 @@ def _read_toml(path: Path | None) -> dict[str, Any]:
 def _unknown_variables() -> Iterator[str]:
     """Yield a problem for each variable with the prefix but no known section; the library would ignore it silently."""
     for variable in sorted(os.environ):
-        if not variable.startswith(ENV_PREFIX) or variable == SETTINGS_VARIABLE or is_of_platform(variable, os.environ):
+        names_files = variable in (SETTINGS_VARIABLE, OVERRIDES_VARIABLE)
+        if not variable.startswith(ENV_PREFIX) or names_files or is_of_platform(variable, os.environ):
             continue
         section, nested, _ = variable.removeprefix(ENV_PREFIX).partition("__")
         if section.lower() not in Settings.model_fields:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Final, Self
 
-from pydantic import BaseModel, model_validator
+from pydantic import BaseModel, PrivateAttr, model_validator
 
 from rosterd.model import Endpoint
 from rosterd.services.blocks import Blocks, DeclaredService
@@ -21,6 +21,7 @@ from rosterd.services.spec import (
     CheckSettings,
     ServiceSettings,
 )
+from rosterd.settings.overrides import Overrides
 from rosterd.settings.sections import (
     AdminSettings,
     LogSettings,
@@ -45,6 +46,7 @@ class Settings(Section):
     log: LogSettings = LogSettings()
     services: Annotated[tuple[ServiceSettings, ...], InheritsTlsNames, FewServices] = (ServiceSettings(name="nodes"),)
     declared: Blocks = ()
+    _overrides: Overrides = PrivateAttr(Overrides())
 
     @property
     def samples(self) -> tuple[DeclaredService, ...]:
@@ -59,6 +61,16 @@ class Settings(Section):
     @property
     def serves_http(self) -> bool:
         return bool(self.declared) or any(service.mode == "http" for service in self.services)
+
+    @property
+    def overrides(self) -> Overrides:
+        """The override files that these settings were read from."""
+        return self._overrides
+
+    def read_from(self, overrides: Overrides) -> Self:
+        made = self.model_copy()
+        made._overrides = overrides  # noqa: SLF001  of the same class
+        return made
 
     @property
     def client_binds(self) -> str:

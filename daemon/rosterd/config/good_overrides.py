@@ -1,0 +1,104 @@
+"""The last good override files in the state directory, so that a rejected edit of one is no outage after a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from rosterd import compat
+from rosterd.errors import SettingsError
+from rosterd.paths import override_files
+from rosterd.settings import Settings, keep_what_needs_restart, load
+from rosterd.settings.overrides import Overrides
+from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.files import read_regular, replace_file
+
+log = structlog.get_logger(__name__)
+
+GOOD_OVERRIDES = "last-good.overrides.json"
+
+
+class GoodOverrides:
+    """The overrides of the last settings that HAProxy was proven to run. A newer or damaged copy is never replaced."""
+
+    def __init__(self, state_dir: Path) -> None:
+        self._path = state_dir / GOOD_OVERRIDES
+        self._kept: Overrides | None = None
+        self._error = ""
+
+    def read(self) -> Overrides | None:
+        """Return the copy; None if there is none. Raises OSError or ValueError if it cannot be used."""
+        try:
+            stored = json.loads(read_regular(self._path))
+        except FileNotFoundError:
+            return None
+        if problem := compat.version_error(stored.get("version") if isinstance(stored, dict) else None):
+            raise ValueError(f"the file {problem}")
+        match stored:
+            case {"files": dict(files)} if all(isinstance(table, dict) for table in files.values()):
+                return Overrides({Path(name): table for name, table in files.items()})
+            case _:
+                raise ValueError("the file is damaged")
+
+    async def keep(self, overrides: Overrides) -> None:
+        """Store proven overrides. A failure is logged, and the next call tries again."""
+        if overrides is self._kept or not override_files(os.environ):
+            return
+        try:
+            await asyncio.to_thread(self._write, overrides)
+        except (OSError, ValueError) as error:
+            if str(error) != self._error:
+                log.warning("settings.backup_failed", file=str(self._path), error=str(error))
+            self._error = str(error)
+        else:
+            self._kept, self._error = overrides, ""
+
+    def _write(self, overrides: Overrides) -> None:
+        self.read()
+        files = {str(path): table for path, table in overrides.tables.items()}
+        replace_file(self._path, json.dumps({"version": 1, "files": files}, indent=1).encode())
+
+
+@dataclass(frozen=True, slots=True)
+class FirstSettings:
+    """The settings to start with, and those to return to if HAProxy refuses them."""
+
+    newest: Settings
+    last_good: Settings
+
+
+def first_settings(settings_file: Path | None) -> FirstSettings:
+    """Read the settings, with the last good overrides if the present ones are invalid. Raises `SettingsError`.
+
+    The daemon's first reading of the files reports what is wrong with them.
+    """
+    try:
+        return read_within(partial(_first_settings, settings_file))
+    except FilesHang as error:
+        raise SettingsError((f"{settings_file}: {error}",)) from error
+
+
+def _first_settings(settings_file: Path | None) -> FirstSettings:
+    try:
+        newest = load(settings_file)
+    except SettingsError:
+        with contextlib.suppress(SettingsError):
+            if good := _last_good(settings_file, load(settings_file, Overrides()).proxy.state_dir):
+                return FirstSettings(good, good)
+        raise
+    good = _last_good(settings_file, newest.proxy.state_dir)
+    return FirstSettings(newest, keep_what_needs_restart(newest, good) if good else newest)
+
+
+def _last_good(settings_file: Path | None, state_dir: Path) -> Settings | None:
+    with contextlib.suppress(OSError, ValueError, SettingsError):  # `keep` reports a copy that cannot be read
+        if override_files(os.environ) and (kept := GoodOverrides(state_dir).read()):
+            return load(settings_file, kept)
+    return None

@@ -1,0 +1,50 @@
+"""An override file of a running daemon: created, replaced, broken over a restart, and removed."""
+
+import pytest
+
+from tests.support.balancer import Balancer, replace
+
+
+@pytest.fixture(scope="module")
+def balancer(tmp_path_factory):
+    with Balancer(tmp_path_factory.mktemp("overrides")) as made:
+        (made.directory / "local").mkdir()
+        made.daemon.environ = {"ROSTERD_OVERRIDES": str(made.directory / "local" / "rosterd.toml")}
+        made.start()
+        made.wait_served(made.add_web())
+        yield made
+
+
+def routing(host):
+    return f'[proxy]\nunrouted = "not_found"\n[[services]]\nname = "nodes"\nhosts = ["{host}"]\n'
+
+
+def until_routed(balancer, *hosts):
+    def is_routed():
+        return tuple(host for host in ("one", "two") if balancer.get(host)[0] == 200) == hosts
+
+    balancer.until(is_routed, f"only {hosts} to be served")
+
+
+def test_file_is_followed_and_a_mistake_in_it_is_no_outage_after_a_restart(balancer):
+    file = balancer.directory / "local" / "rosterd.toml"
+    file.write_text(routing("one"))
+    until_routed(balancer, "one")
+    replace(file, routing("two"))
+    until_routed(balancer, "two")
+    kept = balancer.directory / "last-good.overrides.json"
+    balancer.until(lambda: "two" in kept.read_text(), "the copy")
+
+    refused_by_haproxy = routing("one").replace("[proxy]", '[proxy]\nuser = "no-such-user"')
+    for mistake, reason in (("[proxy\n", str(file)), (refused_by_haproxy, "no-such-user")):
+        assert balancer.daemon.end() == 0
+        replace(file, mistake)
+        mark = balancer.daemon.mark()
+        balancer.daemon.start()
+        assert reason in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+        balancer.wait_ready()
+        until_routed(balancer, "two")
+        assert reason in balancer.daemon.command("status").stdout
+
+    file.unlink()
+    until_routed(balancer, "one", "two")
