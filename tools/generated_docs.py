@@ -69,7 +69,7 @@ Without a file every key has its default.
   given with commas, `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`, or as JSON. The services are JSON:
   `ROSTERD_SERVICES='[{"name": "app", "port": 8080}]'`.
 - `ROSTERD_OVERRIDES` names optional files, separated by colons, whose keys replace those of the settings file. A list
-  such as `[[services]]` is replaced as a whole. If the daemon starts while they are invalid, it uses the last good ones.
+  such as `[[services]]` is replaced as a whole. The daemon starts with the last good ones if they are invalid.
 - Unknown keys, and variables that name no section, are refused. All mistakes are reported together, each with its key;
   `rosterd check` does that without starting anything.
 - [Keys of earlier releases](upgrade.md#renamed) still work, with a warning. `version = 1` at the top of the file is

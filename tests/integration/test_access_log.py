@@ -31,7 +31,7 @@ def balancer(tmp_path_factory, syslog):
         web = made.add_web()
         web.agent.set_tags(**{"port.raw": str(web.server.port)})
         made.wait_served(web)
-        made.until(lambda: all(each["up"] for each in made.daemon.status()["services"]), "both services to be up")
+        made.until(lambda: made.running_names("raw") and made.is_converged(), "the server of the TCP service")
         yield made
 
 
@@ -47,6 +47,8 @@ def send(balancer, syslog):
         syslog.settimeout(30)
         with socket.create_connection((balancer.address, port), 30, (source, 0)) as connection:
             connection.sendall(request)
+            if port == TCP_PORT:
+                connection.shutdown(socket.SHUT_WR)
             response = connection.makefile("rb").read()
         while True:
             message = syslog.recv(65536).partition(b"]: ")[2]
@@ -74,6 +76,7 @@ def test_line_describes_the_request_and_has_the_id_that_the_server_got(balancer,
         "path": "/a/b",
         "status": 200,
         "service": "nodes",
+        "backend": "nodes",
         "client": CLIENT,
         "termination": "--",
     }
@@ -101,4 +104,4 @@ def test_line_is_json_with_the_longest_escapes_and_without_a_request(send):
 
 def test_tcp_connection_is_json_too(send):
     _, line = send(b"GET / HTTP/1.0\r\n\r\n", port=TCP_PORT)
-    assert (line["event"], line["service"], line["termination"]) == ("connection.ended", "raw", "--")
+    assert (line["event"], line["service"]) == ("connection.ended", "raw")

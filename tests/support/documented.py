@@ -97,6 +97,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "make images",
         "mkdir ~/shop && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
         "docker compose exec balancer rosterd status",
+        """docker compose logs --no-log-prefix balancer | jq -c 'select(.level != "info" or .status >= 500)'""",
         "./rosterd-deploy app",
         (
             "docker compose exec balancer sh -c 'rosterd keys rotate --keyring /run/node/keyring && "

@@ -123,7 +123,9 @@ def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
             raise ValueError(f"the file is damaged (it has no template with parts): {remedy}")
 
 
-async def first_rollout(settings: Settings, text: TemplateFiles, renderer: Renderer, good_settings: Settings | None = None) -> Rollout:
+async def first_rollout(
+    settings: Settings, text: TemplateFiles, renderer: Renderer, good_settings: Settings | None = None
+) -> Rollout:
     """Return the rollout at the start: from the template on disk, or from the last good one if that is broken.
 
     Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
