@@ -98,7 +98,7 @@ metrics (requests, sessions, errors, each server) are at `/metrics` of `proxy.st
 """
 
 OPEN_LABELS: Final = {
-    "service": "the services of the settings; empty for members that match none",
+    "service": "the services, declared ones included; empty for members that match none",
     "version": "of rosterd",
     "python": "of Python",
     "file": "the files of `tls.certificates`, or the kept `default.pem`",

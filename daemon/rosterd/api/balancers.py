@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from hashlib import blake2b
 
 from rosterd.api import schema
 from rosterd.api.wording import duration
@@ -15,6 +16,7 @@ from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
 from rosterd.reconcile.report import Report
+from rosterd.services.claims import Claims
 
 LASTS_S = 5.0
 """A difference of this age is not explained by gossip delay."""
@@ -35,7 +37,7 @@ class _Asked:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """Balancers that serve the same servers, with the state of the first."""
+    """Balancers that serve the same servers and declared routes, with the state of the first."""
 
     state: BalancerState
     names: list[str]
@@ -51,7 +53,16 @@ def own_state(report: Report) -> BalancerState:
         servers_digest=runs.servers_digest if runs else "",
         digests=runs.service_digests if runs else {},
         serving_for_s=max(0.0, report.now - runs.since) if runs else 0.0,
+        routes_digest="" if report.claims is None else _routes_digest(report.claims),
     )
+
+
+def _routes_digest(claims: Claims) -> str:
+    """Services without members are left out: a balancer that is newer than their last member does not know them."""
+    in_use = sorted(
+        (role, sorted(each.routes), each.options) for role, each in claims.items() if each.vacant_since is None
+    )
+    return blake2b(repr(in_use).encode(), digest_size=4).hexdigest()
 
 
 def alive_balancers(report: Report) -> Mapping[str, Address]:
@@ -104,14 +115,15 @@ def lasting(answer: schema.Balancers) -> list[str]:
 
 def _differences(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
     """Yield each group that differs from the largest one, and each balancer whose servers are unknown."""
-    groups: dict[str, _Group] = {}
+    groups: dict[tuple[str, str], _Group] = {}
     for each in balancers:
         if each.is_lost:
             yield _unknown(each, "has failed: its Serf agent is unreachable, and its HAProxy may still serve")
         elif each.state is None:
             yield _unknown(each, "is unreachable: its rosterd is not running, or cannot reach its agent")
         elif each.state.servers_digest:
-            groups.setdefault(each.state.servers_digest, _Group(each.state, [])).names.append(each.name)
+            digests = each.state.servers_digest, each.state.routes_digest
+            groups.setdefault(digests, _Group(each.state, [])).names.append(each.name)
         else:
             yield _unknown(each, "has unknown servers: its HAProxy is unreachable")
     by_size = sorted(groups.values(), key=lambda group: len(group.names), reverse=True)
@@ -130,6 +142,8 @@ def _difference(group: _Group, most: _Group) -> schema.Difference:
     for_s = min(one.serving_for_s, other.serving_for_s)
     verb = "differs" if len(group.names) == 1 else "differ"
     what = f"the servers of {_listed(services)}" if services else "the servers"
+    if one.routes_digest != other.routes_digest:
+        what = "the declared routes" + ("" if one.servers_digest == other.servers_digest else f" and {what}")
     text = f"{_listed(group.names)} {verb} from {_listed(most.names)} in {what}, for {duration(for_s)}"
     return {"balancers": group.names, "text": text, "for_s": for_s}
 

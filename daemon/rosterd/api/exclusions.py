@@ -13,6 +13,8 @@ from rosterd.reconcile.report import Report
 MAX_NAMES = 20
 """Maximum number of names listed of members that do not serve for one reason."""
 
+MAX_ERRORS = 100
+
 
 def displaced_answer(decision: Decision) -> list[schema.Displaced]:
     return [
@@ -53,6 +55,13 @@ def quarantined_answer(decision: Decision) -> list[schema.Quarantined]:
     ]
 
 
+def declaration_errors_answer(report: Report) -> list[schema.DeclarationError]:
+    return [
+        {"service": each.service, "members": list(each.members[:MAX_NAMES]), "reason": each.text}
+        for each in report.service_table.errors[:MAX_ERRORS]
+    ]
+
+
 def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
     """Return the first members that still serve because their `state.NAME` tag names no service."""
     report = overview.report
@@ -68,7 +77,8 @@ def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
 def unmatched_answer(overview: Overview) -> schema.Unmatched:
     """Return the members that are alive and match no service, without the balancers."""
     report, names = overview.report, overview.members.get((ALL, UNMATCHED), ())
-    asked = {tag for service in report.services for tag in service.match}
+    asked = {"role"} if report.claims is not None else set()
+    asked |= {tag for service in report.services for tag in service.match}
     first = (report.table.entries[name].subject for name in names[:MAX_NAMES])
     return {
         "total": len(names),

@@ -24,13 +24,16 @@ from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.services.canaries import stand_ins, with_main_host
-from rosterd.services.routes import DEFAULT, Router
+from rosterd.services.routes import DEFAULT, Route, Router
 from rosterd.settings import ServiceSettings, with_assignment
 from rosterd.settings.schema import effective_check
 from rosterd.values import as_clients_send
 from rosterd.weights.effective import Weights
+from rosterd_node.declaration import declares
 
 _START_AGENT = "start its Serf agent and join it to the cluster; for a labelled container, see the registrar's log"
+
+_DECLARE = "give it the tag hosts or paths"
 
 _OTHER_SETTINGS = {
     CheckFailure.TLS: "services.server_tls or ",
@@ -72,13 +75,17 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
         return
     yield _passes("tags", " ".join(f"{tag}={value}" for tag, value in sorted(entry.subject.tags.items())))
     services = [service for service in report.services if service.matches(entry.subject.tags)]
+    errors = [each for each in report.service_table.errors if entry.name in each.members]
+    yield from (_fails("declaration", each.reason, remedy=each.remedy, setting="declared.hosts") for each in errors)
     if not services:
-        yield _no_service(report.services, entry.subject)
+        yield from () if errors else [_no_service(report, entry.subject)]
     elif report.decision is None:
         yield _fails("decision", "rosterd is still starting")
     else:
         for service in services:
-            yield _passes("service", f"matches {service.name}", setting="services.match", service=service.name)
+            yield _passes(
+                "service", f"matches {service.name}{_origin(service)}", setting="services.match", service=service.name
+            )
             yield from _service_stages(report, report.decision, service, entry.name)
 
 
@@ -102,7 +109,16 @@ def _fails(name: str, text: str, *, remedy: str = "", setting: str = "", service
     return Stage(name=name, holds=False, text=text, remedy=remedy, setting=setting, service=service)
 
 
-def _no_service(services: Sequence[ServiceSettings], member: Member) -> Stage:
+def _origin(service: ServiceSettings) -> str:
+    return ", declared by its members' tags" if service.source == "declared" else ""
+
+
+def _no_service(report: Report, member: Member) -> Stage:
+    if declares(member.tags) and report.claims is None:
+        remedy = 'add a [[declared]] block with the names that members may claim, such as hosts = ["*"]'
+        return _fails("service", "it declares a service, and the settings allow none", remedy=remedy)
+    if not (services := report.service_table.sources[0].services if report.claims is not None else report.services):
+        return _fails("service", "it declares no service, and no other member does for its role", remedy=_DECLARE)
     required = (
         f"{service.name} requires " + " ".join(f"{tag}={value}" for tag, value in service.match.items())
         for service in services
@@ -112,7 +128,7 @@ def _no_service(services: Sequence[ServiceSettings], member: Member) -> Stage:
     return _fails(
         "service",
         f"no service matches its tags: {'; '.join(required)}; it has {found}",
-        remedy="correct the node's tags or services.match",
+        remedy="correct the node's tags or services.match" + ("" if report.claims is None else f", or {_DECLARE}"),
         setting="services.match",
     )
 
@@ -352,7 +368,7 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
     if route == DEFAULT:
         yield _passes("route", "no route matches, and this is the default service", service=name)
     else:
-        yield _passes("route", text, setting="services.paths" if route.path else "services.hosts", service=name)
+        yield _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)
     if route.path and service.strip_path:
         text = f"servers get {path.removeprefix(route.path) or '/'}, with X-Forwarded-Prefix: {route.path}"
         yield _passes("path", text, setting="services.strip_path", service=name)
@@ -370,6 +386,12 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
             yield _passes("servers", f"{number} serving", service=each)
         else:
             yield _fails("servers", f"no server of {each} is serving", remedy=f"rosterd explain {each}", service=each)
+
+
+def _route_setting(service: ServiceSettings, route: Route) -> str:
+    if service.source == "declared":
+        return "declared.hosts"
+    return "services.paths" if route.path else "services.hosts"
 
 
 def _service_explanation(report: Report, service: str, what_if: str) -> schema.Explanation:

@@ -43,6 +43,7 @@ CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state 
 SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
 DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
+DECLARATION = "declaration"
 
 OPEN_GOSSIP = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
@@ -123,8 +124,7 @@ def _of_services(status: Json) -> Iterator[Trouble]:
                 FALLBACK, f"{name}: no server is up; {service['canary']['name']} takes its requests", node=name
             )
         elif not (states["up"] or service["leaving"] or is_switched(service)):  # a leaving server may still serve
-            text = "has no healthy server" if states.total() else "has no servers"
-            yield Trouble(NOT_SERVING, f"{name} {text}", urgent=True, node=name)
+            yield Trouble(NOT_SERVING, f"{name} {_what_it_lacks(service)}", urgent=True, node=name)
         for row in service.get("ejected", ()):
             text = f"{name}/{row['server']}: {row['error_ratio']:.0%} of its responses were errors"
             yield Trouble(EJECTED, text, for_s=row["for_s"], node=row["server"])
@@ -140,6 +140,12 @@ def _of_requests(status: Json) -> Iterator[Trouble]:
     for service in filter(_is_degraded, status["services"]):
         text = f"more than {service['degraded']['limit'] * 100:g}% of its requests get a 5xx response"
         yield Trouble(DEGRADED, f"{service['name']}: {text}", urgent=True)
+
+
+def _what_it_lacks(service: Json) -> str:
+    if service.get("forgotten_in_s") is not None:
+        return f"has no members; if the site is gone for good, run `rosterd forget {service['name']}`"
+    return "has no healthy server" if states_in(service).total() else "has no servers"
 
 
 def _of_servers(status: Json) -> Iterator[Trouble]:
@@ -171,7 +177,12 @@ def _of_members(status: Json) -> Iterator[Trouble]:
     for row in status["displaced"]:
         text = f"{row['service']}/{row['server']}: {row['by']} has the same address and port"
         yield Trouble(DISPLACED, text, node=row["server"])
-    for row in status.get("barred", ()):
+    errors = status.get("declaration_errors", ())
+    for row in errors:
+        first, more = row["members"][0], f" and {len(row['members']) - 1} more" if row["members"][1:] else ""
+        yield Trouble(DECLARATION, f"{first}{more}: {row['reason']}", urgent=True, node=first)
+    told = {(row["service"], name) for row in errors for name in row["members"]}
+    for row in (row for row in status.get("barred", ()) if (row["service"], row["server"]) not in told):
         yield Trouble(BARRED, f"{row['service']}/{row['server']}: {row['reason']}", node=row["server"])
     for row in status.get("full", ()):
         text = f"{row['service']} reached max_servers = {row['max_servers']}; {row['left_out']} more are excluded"
@@ -295,6 +306,7 @@ REMEDIES: Mapping[str, Remedy] = {
     SPILLED: Remedy("a-zone-spills-over", _EXPLAIN),
     DAMPED: Remedy("a-server-is-damped", _EXPLAIN),
     QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
+    DECLARATION: Remedy("a-declaration-is-refused", _EXPLAIN),
     STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),
     DOWN: Remedy("a-server-is-down", _EXPLAIN),
     KEPT: Remedy("a-server-is-kept", _EXPLAIN),

@@ -204,6 +204,17 @@ class Quarantined(TypedDict):
     """The invalid field, and why."""
 
 
+class DeclarationError(TypedDict):
+    """What some members declare, and do not get."""
+
+    service: str
+    """Their tag `role`."""
+    members: list[str]
+    """Their names; at most 20."""
+    reason: str
+    """The cause and the remedy."""
+
+
 class StrayState(TypedDict):
     """A member that is drained or in maintenance in a service that this balancer does not have, as after a rename."""
 
@@ -654,10 +665,14 @@ class Degraded(TypedDict):
 
 
 class Service(Traffic):
-    """A service of the settings."""
+    """A service."""
 
     name: str
     """Name of the service and of its backend."""
+    source: Literal["settings", "declared"]
+    """Whether the settings have it, or members declare it with their tags."""
+    forgotten_in_s: Annotated[float | None, VOLATILE]
+    """Seconds until a declared service without members is removed; otherwise null."""
     routing: Routing | None
     """Which clients reach the service, and which members serve it; null while the service is only in an edit that
     HAProxy has not been proven to run yet."""
@@ -739,7 +754,7 @@ class Status(TypedDict):
     haproxy: Proxy
     """HAProxy."""
     services: list[Service]
-    """Services in the order of the settings; empty before the first decision."""
+    """Services in the order of the settings, then the declared ones by name; empty before the first decision."""
     page: Page
     """Which part of the servers of all services is listed."""
     certificates: Certificates
@@ -761,6 +776,8 @@ class Status(TypedDict):
     """Servers that wait to serve, or whose changes wait, because their members change too often."""
     quarantined: list[Quarantined]
     """Members with an invalid name, address or tag."""
+    declaration_errors: list[DeclarationError]
+    """Declarations of members that are refused, wholly or in part; at most 100."""
     stray_states: list[StrayState]
     """Members that serve although they have a state for a service, since that does not exist here; at most 20."""
     unmatched: Unmatched

@@ -11,6 +11,7 @@ from rosterd.api import schema
 from rosterd.api.exclusions import (
     barred_answer,
     damped_answer,
+    declaration_errors_answer,
     displaced_answer,
     full_answer,
     quarantined_answer,
@@ -43,6 +44,7 @@ from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
+from rosterd.services.claims import REMEMBER_S
 from rosterd.services.degradation import Errors
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
@@ -186,6 +188,8 @@ def _service(
     factor = report.check_interval_factors.get(service, 1)
     return {
         "name": service,
+        "source": settings.source if settings else "settings",
+        "forgotten_in_s": _forgotten_in_s(report, service),
         "routing": _routing(report, settings, is_default=settings is known.default) if settings else None,
         "serving": serving,
         "canary": known.canaries.get(service),
@@ -203,6 +207,11 @@ def _service(
         "template_servers": _template_servers(report, reading, service, known.template_servers.get(service, ())),
         **_traffic(reading.of_service(service)),
     }
+
+
+def _forgotten_in_s(report: Report, service: str) -> float | None:
+    claim = report.claims.get(service) if report.claims else None
+    return None if claim is None or claim.vacant_since is None else REMEMBER_S - report.age_s(claim.vacant_since)
 
 
 def _waiting(reading: Reading, service: str, serving: int | None) -> int:
@@ -411,6 +420,7 @@ def status_frame(
         "full": full_answer(decision),
         "damped": damped_answer(decision, report),
         "quarantined": quarantined_answer(decision),
+        "declaration_errors": declaration_errors_answer(report),
         "stray_states": stray_states_answer(overview),
         "unmatched": unmatched_answer(overview),
         "plan": plan_answer(report.planned),

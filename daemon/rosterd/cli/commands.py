@@ -652,6 +652,20 @@ def rotate(
     return (gossip_keys.show_rotation if dry_run else gossip_keys.rotate)(settings, keyring, timeout, without)
 
 
+@app.listed(DEPLOY, "Remove a declared service that has no members.", click.Command)
+@click.argument("service")
+@_settings
+@_reason
+def forget(*, service: str, settings: Path | None, reason: str) -> int:
+    """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
+
+    Exit code 1 if it still has members, no balancer has it, or one does not respond.
+    """
+    from rosterd.cli import forget
+
+    return forget.forget(settings, service, reason)
+
+
 @app.listed(INCIDENTS, "Save the daemon's recent decisions to a file.", click.Command)
 @click.argument("file", type=_FILE_NAME)
 @_settings

@@ -77,11 +77,14 @@ from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, observe
+from rosterd.reconcile.catalog import declared_once
+from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.haproxy_check import check_texts
 from rosterd.reconcile.planning.diff import PlanningContext
 from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
 from rosterd.serf.rpc import gossip_encryption
+from rosterd.services.claims import Claims
 from rosterd.services.routes import unintended_default
 from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
 from rosterd.system.file_reader import FilesHang, read_within
@@ -201,7 +204,7 @@ async def _render(settings_file: Path | None, members_file: str | None, renderer
     answers = _asked(loaded, members_file)
     revision = await revision_of(loaded, settings_file, renderer)
     table, view, status = _members(revision, members_file, answers)
-    revision = _beside_others(revision, table, status)
+    revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=members_file is None)
     desired = await renderer.desired(revision, _decided(revision, table, view, status))
     click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
     return 0
@@ -225,9 +228,9 @@ async def _plan(
     revision = await revision_of(loaded, settings_file, renderer)
     revision.check_rules()
     table, view, status = _members(revision, members_file, answers)
-    revision = _beside_others(revision, table, status)
+    revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=True)
     _refuse_moved_servers(revision, table, status)
-    _warn_of_removed_services(loaded, status)
+    _warn_of_removed_services(revision, status)
     socket = HAProxySocket(loaded.proxy.runtime_socket, loaded.proxy.socket_timeout_s)
     running = await observe(socket, OBSERVE_WITH_SESSIONS)
     if not view.served:
@@ -275,9 +278,23 @@ def _beside_others(revision: ConfigRevision, table: Table, status: Mapping[str, 
     return revision.beside(table, ip_address(own) if own else None)
 
 
-def _warn_of_removed_services(loaded: Settings, status: Mapping[str, Any]) -> None:
+def _with_declared(revision: ConfigRevision, table: Table, view: PolicyInput, *, remembers: bool) -> ConfigRevision:
+    """Return the revision with the services that members declare; with `remembers`, as the daemon has granted them."""
+    claims: Claims = {}
+    if remembers and revision.settings.declared:
+        file = ClaimsFile(revision.settings.proxy.state_dir)
+        try:
+            claims = file.read(_NOW)
+        except (OSError, ValueError) as error:
+            click.echo(f"rosterd: warning: {file.path}: {error}; declared routes go by name", err=True)
+    revision = declared_once(revision, table, view.served, claims)
+    _warn_of_left_out((name, each.text) for each in revision.table.errors for name in each.members)
+    return revision
+
+
+def _warn_of_removed_services(revision: ConfigRevision, status: Mapping[str, Any]) -> None:
     """Warn of each service that the daemon serves and that the settings file no longer has."""
-    kept = {service.name for service in loaded.services}
+    kept = revision.table.by_name
     for service in status.get("services", []):
         if service["name"] not in kept:
             servers = len(service["servers"])
@@ -353,7 +370,6 @@ def _members(
     revision: ConfigRevision, file: str | None, answers: tuple[Answer, ...]
 ) -> tuple[Table, PolicyInput, Mapping[str, Any]]:
     """Return the members and the view of a file, or of the running daemon together with its status."""
-    template_servers, tracked = revision.template_servers, revision.tracked_services
     skipped: dict[str, str] = {}
     if file is None:
         answer, now = (wait() for wait in answers)
@@ -367,11 +383,11 @@ def _members(
         table = _table(known, records, revision.settings)
         overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
-        return table, replace(view, template_servers=template_servers, tracked_services=tracked), now
+        return table, view, now
     records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
     _warn_of_left_out(skipped.items())
     table = _table(EMPTY, records, revision.settings)
-    return table, replace(_view({}), template_servers=template_servers, tracked_services=tracked), {}
+    return table, _view({}), {}
 
 
 def _read_members(file: str) -> str:
@@ -430,9 +446,11 @@ def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
 def _decided(
     revision: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
 ) -> tuple[Backend, ...]:
-    settings = revision.settings
-    decision = decide(table, revision.table.services, view, settings.policy, _NOW)
-    _warn_of_left_out(_left_out(table, decision, is_of_file=not status))
+    services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
+    view = replace(view, template_servers=own, tracked_services=tracked, refused=services.barred)
+    decision = decide(table, services.services, view, revision.settings.policy, _NOW)
+    told = {name for error in services.errors for name in error.members}
+    _warn_of_left_out(each for each in _left_out(table, decision, is_of_file=not status) if each[0] not in told)
     before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
     return revision.paced(decision.backends, before)
 

@@ -234,7 +234,8 @@ def print_explanation(answer: Mapping[str, Any]) -> None:
 
 def print_replay(answer: Mapping[str, Any]) -> None:
     for row in answer["differences"]:
-        _print_line(f"{row['time'][:23]} {row['service']}/{row['server']}")
+        source = " (declared service)" if row["source"] == "declared" else ""
+        _print_line(f"{row['time'][:23]} {row['service']}/{row['server']}{source}")
         _print_line(f"  recorded  {row['recorded']}")
         _print_line(f"  replayed  {row['replayed']}")
     number = len(answer["differences"])

@@ -81,6 +81,7 @@ def _json_of(result: Replay) -> Mapping[str, Any]:
             {
                 "time": each.time,
                 "service": each.service,
+                "source": each.source,
                 "server": each.server,
                 "recorded": each.recorded,
                 "replayed": each.replayed,

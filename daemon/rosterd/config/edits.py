@@ -30,6 +30,7 @@ from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members, moved_servers
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
+from rosterd.settings.schema import lost_default
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import stamp_of
@@ -159,8 +160,10 @@ class Edits:
         if found in (newest, self.rollout.rejected):
             self.rollout.confirm(found)
             return False
-        if moved := moved_servers(self.rollout.last_good_or_candidate.ports, found.ports, table.members()):
-            self._refuse(moved, KEPT)
+        applied, tags = self.rollout.last_good_or_candidate, (each.tags for each in table.members())
+        lost = lost_default(applied.settings, found.settings, tags)
+        if harm := lost or moved_servers(applied.ports, found.ports, table.members()):
+            self._refuse(harm, KEPT)
             return False
         self._propose(found)
         return True
@@ -225,12 +228,7 @@ class Edits:
             if (settings, template) == (newest.settings, newest.template):
                 return newest  # as at each start, which reads the files twice
             revision = await self._combine(settings, template)
-            if (
-                self._vet
-                and template != newest.template
-                and not revision.broken_rules
-                and self._lacks_members(revision)
-            ):
+            if self._vet and not revision.broken_rules and self._has_untried_lines(revision, newest):
                 await self._vet(revision)
         except (SettingsError, TemplateError) as error:
             if isinstance(error, RenderFailed):
@@ -238,8 +236,14 @@ class Edits:
             return error
         return revision
 
-    def _lacks_members(self, revision: ConfigRevision) -> bool:
-        return len(matching_members(self._table.entries, revision.ports.matching)) < len(revision.services)
+    def _has_untried_lines(self, revision: ConfigRevision, before: ConfigRevision) -> bool:
+        """True if the reload would not show HAProxy all that the edit can make: lines of later members."""
+        is_new_template, blocks = revision.template != before.template, revision.settings.declared
+        if blocks and (is_new_template or blocks != before.settings.declared):
+            return True
+        return is_new_template and len(matching_members(self._table.entries, revision.ports.matching)) < len(
+            revision.services
+        )
 
     async def _admitted(self, edited: Settings, current: Settings) -> Settings:
         admitted = None

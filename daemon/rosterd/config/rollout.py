@@ -13,6 +13,7 @@ Files with a mistake make no revision. They leave the state as it is, and their 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from rosterd.config.revision import ConfigRevision
@@ -122,6 +123,14 @@ class Rollout:
     def is_fit(self, revision: ConfigRevision) -> bool:
         """False if HAProxy must not start from this revision: it has failed with it, whatever `haproxy -c` says."""
         return revision != self._unfit
+
+    def rebind(self, revisions: Iterable[ConfigRevision]) -> None:
+        """Replace revisions by equal ones with other services. That is no edit, so the state stays."""
+        for revision in revisions:
+            if revision == self.last_good:
+                self.last_good = revision
+            elif isinstance(self.state, OnTrial) and revision == self.state.revision:
+                self.state.revision = revision
 
     # --- what the files hold ---------------------------------------------------------------------------------------
 

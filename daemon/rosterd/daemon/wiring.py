@@ -37,7 +37,7 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.watches.release_watch import ReleaseWatches
-from rosterd.serf import balancer_query, server_use_query, watch_query
+from rosterd.serf import balancer_query, forget_query, server_use_query, watch_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
 from rosterd.serf.rpc import ask_balancers, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner, parse_seed
@@ -143,11 +143,18 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         return server_use_query.answer_of(use_of(reconciler.report(), timing, workers, name, services))
 
     return {
+        forget_query.QUERY: partial(_forget, reconciler),
         balancer_query.QUERY: state,
         server_use_query.QUERY: use,
         server_use_query.CLOSE: partial(use, closes=True),
         watch_query.QUERY: ReleaseWatches(reconciler.weighting.outliers.socket, reconciler.report).answer,
     }
+
+
+async def _forget(reconciler: Reconciler, payload: bytes) -> bytes:
+    response = reconciler.catalog.forget(payload.decode("ascii", "replace"))
+    reconciler.wake("operator")
+    return response.encode()
 
 
 BALANCERS_WITHIN_S = 2.0

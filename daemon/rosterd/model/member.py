@@ -219,6 +219,8 @@ class BalancerState:
     digests: Mapping[str, str]
     serving_for_s: float
     is_cut: bool = False
+    routes_digest: str = ""
+    """Equal on balancers that give each declared route in use to the same service; empty if none can be declared."""
 
     def covers(self, service: str) -> bool:
         """Return whether `digests` is authoritative for this service, even if it has no entry."""

@@ -29,7 +29,10 @@ class Category(Enum):
 
 GAUGES: Final = {
     Category.DAMPED: ("servers_damped", "Servers that wait because their members join, leave or change too often."),
-    Category.BARRED: ("servers_barred", "Servers that may not serve because of their address, port, name or `track`."),
+    Category.BARRED: (
+        "servers_barred",
+        "Servers that may not serve because of their address, port, name, tags or `track`.",
+    ),
     Category.DISPLACED: ("servers_displaced", "Servers whose address and port another server has."),
     Category.FULL: ("servers_left_out", "Members that do not serve because their service has `max_servers` servers."),
 }
@@ -55,6 +58,7 @@ LOCAL_PORT: Final = Kind(
 OWN_LISTENER: Final = Kind(stage="address", remedy="set the node's `port` tag to the port of its application")
 NAME_IN_TEMPLATE: Final = Kind(stage="address", remedy="")  # the reason includes the remedy
 TRACKS_ABSENT: Final = Kind(stage="address", remedy="make the node serve in the tracked service, or remove `track`")
+DECLARATION_REFUSED: Final = Kind(stage="declaration", setting="declared.hosts", remedy="")
 FLAPPING: Final = Kind(
     category=Category.DAMPED,
     stage="damping",

@@ -94,7 +94,7 @@ def _has_same_basis(past: Past, view: PolicyInput) -> bool:
         view.served is past.decision.lines
         and not view.tracked_services
         and not before.tracked_services
-        and (view.own, view.template_servers) == (before.own, before.template_servers)
+        and (view.own, view.template_servers, view.refused) == (before.own, before.template_servers, before.refused)
     )
 
 

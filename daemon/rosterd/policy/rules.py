@@ -20,7 +20,15 @@ from rosterd.policy.candidates import (
     candidates,
     endpoint_of,
 )
-from rosterd.policy.exclusions import LOCAL_PORT, NAME_IN_TEMPLATE, OUTSIDE_NETWORKS, OWN_LISTENER, Exclusion, Kind
+from rosterd.policy.exclusions import (
+    DECLARATION_REFUSED,
+    LOCAL_PORT,
+    NAME_IN_TEMPLATE,
+    OUTSIDE_NETWORKS,
+    OWN_LISTENER,
+    Exclusion,
+    Kind,
+)
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.services.servers import static_name
@@ -103,6 +111,7 @@ class AddressRules:
     own_numbers: frozenset[int]
     own_ports: frozenset[int]
     names_of_template: Container[str]
+    refused_names: Container[str]
     allowed_ports: Container[int]
     networks: tuple[tuple[int, int, int], ...]
 
@@ -113,6 +122,9 @@ class AddressRules:
             own_numbers=frozenset(map(int, view.own.addresses)),
             own_ports=frozenset(port for _, port in view.own.binds),
             names_of_template=view.template_servers.get(service, {}),
+            refused_names={name for of, name in view.refused if of == service} - view.served.get(service, {}).keys()
+            if view.refused
+            else (),
             allowed_ports=limits.own_ports,
             networks=tuple(
                 (network.version, int(network.network_address), int(network.netmask)) for network in limits.networks
@@ -123,6 +135,8 @@ class AddressRules:
         """Return why this server may not be served under its name or at its address; None if it may."""
         if server.name in self.names_of_template:
             return NAME_IN_TEMPLATE, "the template has a server of its own by this name: rename one of the two"
+        if server.name in self.refused_names:
+            return DECLARATION_REFUSED, "what it declares is refused"
         address, port = server.address, server.port
         target = effective_address(address)
         if port in self.own_ports and (target, port) in self.own:

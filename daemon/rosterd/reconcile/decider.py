@@ -212,6 +212,7 @@ class Decider:
             guard_overridden=self._override_is_decided,  # a copy: an operator may override meanwhile
             history=self._history.uses,
             answered=haproxy.answered,
+            refused=revision.table.barred,
         )
 
     async def _outcome(
@@ -248,7 +249,9 @@ class Decider:
         last = self._last_good_outcome
         own = good.listens_at(self._own_addresses)
         own_servers, tracked = good.template_servers, good.tracked_services
-        view = replace(outcome.view, own=own, template_servers=own_servers, tracked_services=tracked)
+        view = replace(
+            outcome.view, own=own, template_servers=own_servers, tracked_services=tracked, refused=good.table.barred
+        )
         if last is not None and last.is_up_to_date(outcome.table, good, view, now):
             return last
         try:

@@ -42,14 +42,14 @@ async def check_text(proxy: ProxySettings, text: str, template: str, copies: Cop
 
 
 async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> None:
-    """Raise `TemplateError` if HAProxy refuses the template's server lines, which a service without members lacks.
+    """Raise `TemplateError` if HAProxy refuses the template's server lines, or a service that members may declare.
 
     The usual check before a reload reports all other mistakes.
     """
-    settings, revision = revision.settings, revision.with_samples()
+    settings = revision.settings
 
-    async def refusal(servers: tuple[Server, ...]) -> str:
-        text = (await renderer.desired(revision, in_each_service(revision.services, servers))).text
+    async def refusal(tried: ConfigRevision, servers: tuple[Server, ...]) -> str:
+        text = (await renderer.desired(tried, in_each_service(tried.services, servers))).text
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:
@@ -58,7 +58,7 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
             pass
         return ""
 
-    if (why := await refusal(SAMPLES)) and not await refusal(()):
+    if (why := await refusal(revision.with_samples(), SAMPLES)) and not await refusal(revision, ()):
         raise TemplateError(f"{revision.template.label}: HAProxy refuses the text with sample servers: {why}")
 
 

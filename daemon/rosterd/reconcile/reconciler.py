@@ -31,6 +31,7 @@ from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Run
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.deployer import ConfigDeployer
@@ -123,6 +124,7 @@ class Reconciler:
             clock=clock,
         )
         self.health = HealthHistory()
+        self.catalog = Catalog(rollout, deps.steps, clock())
         self.decider = Decider(
             agent=agent,
             membership=membership,
@@ -259,6 +261,8 @@ class Reconciler:
         if self.decider.outcome is None:
             self.decider.inherit_check_intervals(self.deployer.config_on_disk())
         self._journal.members_changed(await self.decider.take_members(now))
+        if await self.catalog.update(self.membership.table, self.decider.served, now):
+            self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
         revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate
         try:
@@ -606,6 +610,7 @@ class Reconciler:
             penalties=self.membership.penalties,
             services=revision.table.services,
             service_table=revision.table,
+            claims=self.catalog.claims if settings.declared else None,
             http_bind=settings.client_binds,
             tls=settings.tls,
             unrouted=settings.proxy.unrouted,

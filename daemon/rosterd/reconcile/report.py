@@ -14,6 +14,7 @@ from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.services.canaries import stand_ins
+from rosterd.services.claims import Claims
 from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
@@ -88,6 +89,8 @@ class Report:
     last_reload: LastReload | None
     tls: TlsSettings = field(default_factory=TlsSettings)
     unrouted: Unrouted = None
+    claims: Claims | None = None
+    """What the declared services own; None if the settings allow none."""
     service_table: ServiceTable = field(default_factory=ServiceTable)
     """Where `services` come from, with the errors of their sources."""
 

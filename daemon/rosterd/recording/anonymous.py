@@ -53,6 +53,7 @@ _HARMLESS_REASONS: Final = tuple(
     for words in (
         f"damped|kept: (?:{'|'.join(REASONS)})",
         r"(?P<name>\S+) has its port",
+        "what it declares is refused",
         "the template has a server of its own by this name: rename one of the two",
         r"the template has it track (?P<server>\S+), which is not served",
         rf"{_ADDRESS} port \d+ is the balancer's own",
@@ -117,6 +118,7 @@ class _Anonymizer:
                 "own_addresses": lambda addresses: sorted(map(self._address, addresses)),
                 "own_binds": lambda binds: sorted(map(self._bind, binds)),
                 "policy": self._policy,
+                "declared": lambda names: list(map(self._service, names)),
                 "services": lambda _: list(map(self._settings, self._current.values())),
             }
             yield from ((key, by_key[key](value)) for key, value in values.items() if key in by_key)
@@ -128,7 +130,9 @@ class _Anonymizer:
     def _rules(self, section: str) -> tuple[_Rule, _Rule] | None:
         rules: Mapping[str, tuple[_Rule, _Rule]] = {
             **dict.fromkeys(("damped", "strictly_damped"), (self._name, _same)),
-            **dict.fromkeys(("answering", "answered", "by_hand", "served", "decided"), (self._server, _same)),
+            **dict.fromkeys(
+                ("answering", "answered", "by_hand", "refused", "served", "decided"), (self._server, _same)
+            ),
             "members": (self._name, self._entry),
             "template_servers": (self._server, self._id),
             "tracked": (self._service, self._service),

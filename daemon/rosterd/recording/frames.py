@@ -107,6 +107,7 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "damped": view.damped_until,
         "strictly_damped": view.strictly_damped_until,
         "tracked": view.tracked_services,
+        "refused": dict.fromkeys(view.refused, True),
         "history": view.history,
         "facts": {
             "health_score": view.health_score,
@@ -184,7 +185,9 @@ def json_of(settings: Settings, table: ServiceTable | None = None) -> Mapping[st
     # A value that was not given may be refused when it is: the check of an HTTP service has no `send`.
     services = [service.model_dump(mode="json", exclude_unset=True) for service in table.services]
     unused = {key for key in _LATER_POLICY if getattr(settings.policy, key) == PolicySettings.model_fields[key].default}
-    return {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
+    found = {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
+    declared = [service.name for service in table.services if service.source == "declared"]
+    return {**found, "declared": declared} if declared else found
 
 
 _ENCODERS: Mapping[str, Callable[[Any], Json]] = {
@@ -244,6 +247,7 @@ def inputs_of(state: State, now: float) -> Inputs:
         ),
         template_servers=template_servers,
         tracked_services=state.get("tracked", {}),
+        refused=frozenset(key for key, _ in pairs("refused")),
         guard_overridden=facts["guard_overridden"],
         history=dict(_history(state.get("history", {}))),
         answered=dict(pairs("answered")) if facts["knows_answered"] else None,

@@ -26,6 +26,8 @@ class Difference:
     server: str
     recorded: str
     replayed: str
+    source: str = "settings"
+    """Where the service comes from."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,12 +103,12 @@ def _differences(
     state: State, lines: ServersByBackend, reasons: Mapping[ServerKey, str], time: str
 ) -> Iterator[Difference]:
     recorded, now = _flat(lines_of(state, "decided")), _flat(lines)
-    known = state.get("why", {})
+    known, declared = state.get("why", {}), state["settings"].get("declared", ())
     for key in sorted(recorded.keys() | now.keys()):
         before = _in_words(recorded.get(key), known.get("/".join(key), ""))
         after = _in_words(now.get(key), reasons.get(key, ""))
         if before != after:
-            yield Difference(time, *key, before, after)
+            yield Difference(time, *key, before, after, "declared" if key[0] in declared else "settings")
 
 
 def _in_words(server: Server | None, reason: str) -> str:

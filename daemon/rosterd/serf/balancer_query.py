@@ -53,6 +53,7 @@ def payload_of(state: BalancerState) -> bytes:
         "m": state.members,
         "d": state.servers_digest,
         "a": round(state.serving_for_s, 1),
+        **({"o": state.routes_digest} if state.routes_digest else {}),
     }
     room = MAX_PAYLOAD - len(_encoded(response | {"s": {}, "c": 0}))
     digests: dict[str, str] = {}
@@ -90,6 +91,7 @@ def state_in(payload: bytes) -> BalancerState:
         digests=digests,
         serving_for_s=_number(response, "a", MAX_AGE_S),
         is_cut=response.get("c") == 1,
+        routes_digest=_word({"o": "", **response}, "o"),
     )
 
 

@@ -26,6 +26,10 @@ class ServiceError:
     remedy: str
     bars: bool = False
 
+    @property
+    def text(self) -> str:
+        return f"{self.reason}: {self.remedy}" if self.remedy else self.reason
+
 
 @dataclass(frozen=True, slots=True)
 class Source:

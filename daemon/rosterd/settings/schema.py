@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Annotated, Final, Self
 
 from pydantic import BaseModel, PrivateAttr, model_validator
@@ -91,10 +91,14 @@ class Settings(Section):
         for number, service in enumerate(self.services):
             yield f"services[{number}].bind", service.bind or ""
 
-    @model_validator(mode="before")
+    @model_validator(mode="wrap")
     @classmethod
-    def _need_no_service_beside_blocks(cls, given: object) -> object:
-        return {"services": (), **given} if isinstance(given, Mapping) and given.get("declared") else given
+    def _need_no_service_beside_blocks(cls, given: object, validate: Callable[[object], Self]) -> Self:
+        if not isinstance(given, Mapping) or not given.get("declared") or "services" in given:
+            return validate(given)
+        settings = validate({**given, "services": ()})
+        settings.model_fields_set.discard("services")  # for `lost_default`
+        return settings
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -248,6 +252,18 @@ def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:
     """Return the names of the services that only the old settings have."""
     kept = {service.name for service in new.services}
     return tuple(service.name for service in old.services if service.name not in kept)
+
+
+def lost_default(old: Settings, new: Settings, tags_of_members: Iterable[Mapping[str, str]]) -> str:
+    """Return an error if a first block would remove the default service, which nobody has written, while it is used."""
+    if "services" in old.model_fields_set | new.model_fields_set or new.services or not old.services:
+        return ""
+    if not any(map(old.services[0].matches, tags_of_members)):
+        return ""
+    return (
+        "declared: with a block there is no default service, but members serve in nodes: add a section [[services]] "
+        'with name = "nodes" to keep it, or write services = [] at the top of the file'
+    )
 
 
 def needs_restart(key: str) -> bool:

@@ -34,7 +34,7 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys
 from rosterd.proxy.config_text.host_map import host_changes
-from rosterd.proxy.config_text.parser import frame_changes
+from rosterd.proxy.config_text.parser import frame_changes, section_names
 from rosterd.proxy.runtime_api.actions import is_word
 from rosterd.reconcile.planning.backend_changes import (
     BackendChanges,
@@ -115,7 +115,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     closed = frozenset() if is_only_reported or found.is_edit else found.services
     plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.text)
     # A reload that brings services or takes them away does so with their host names.
-    if not (isinstance(plan, Reload) and (backends.reasons or backends.new or backends.gone)):
+    if not (isinstance(plan, Reload) and (backends.reasons or backends.new or backends.gone or _new_services(inputs))):
         plan = _with_hosts(plan, inputs, running)
     futile: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
@@ -190,6 +190,14 @@ def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
     return Runtime(changes, ()) if isinstance(plan, Nothing) else replace(plan, actions=(*plan.actions, *changes))
 
 
+def _new_services(inputs: PlannerInput) -> list[str]:
+    """Return the services for which the worker has no section."""
+    if (known := inputs.text.contents) is None:
+        return []
+    there = section_names(known).union(known.backends.names)
+    return [each.service for each in inputs.desired.backends if each.service not in there]
+
+
 def _awaited(desired: Desired, running: Running) -> frozenset[str]:
     """Return the services with a static server that HAProxy does not run yet."""
     own = desired.contents.template_servers if desired.contents else {}
@@ -247,7 +255,10 @@ def _text_difference(inputs: PlannerInput, running: Running, backends: BackendCh
         lines = (*frame_changes(known.contents, contents), *lines)
     detail = _in_figures(lines, known, f"{running.structure} to {desired.structure}")
     if is_of_revision(desired.structure, running.structure):
-        reason = Reason(ReasonKind.TEXT, f"text that depends on the servers: {detail}")
+        cause = "declared services" if inputs.settings.declared else "text that depends on the servers"
+        if new := _new_services(inputs):
+            cause = f"members have declared {', '.join(new[:NAMES_SHOWN])}{' and more' if new[NAMES_SHOWN:] else ''}"
+        reason = Reason(ReasonKind.TEXT, f"{cause}: {detail}")
         return _Difference((reason, *(change.reason for change in changed)), lines, services)
     reason = Reason(ReasonKind.STRUCTURE, f"template or settings: {detail}")
     return _Difference((reason,), lines, services, is_edit=True)

@@ -1,0 +1,48 @@
+"""`rosterd forget`: every balancer gives up the routes of a declared service that has no members."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+
+import click
+
+from rosterd.cli.nodes import note_act
+from rosterd.escaping import escaped, shown_name
+from rosterd.members.table import ROLE
+from rosterd.serf.forget_query import FORGOTTEN, IN_USE, QUERY, UNKNOWN
+from rosterd.serf.rpc import ask_balancers, members
+from rosterd.settings import SerfSettings, load
+
+ANSWER_WITHIN_S = 3.0
+
+_WORDS = {
+    FORGOTTEN: "has forgotten it",
+    IN_USE: "keeps it, because it has members: stop them first",
+    UNKNOWN: "has no declared service of this name",
+}
+_SILENT = "does not respond: its rosterd is stopped or too old"
+
+
+def forget(settings_file: Path | None, service: str, reason: str) -> int:
+    """Return 0 if some balancer has forgotten the service, and none may still have it."""
+    responses = asyncio.run(_ask(load(settings_file).serf, service))
+    for balancer, response in responses.items():
+        click.echo(f"{escaped(service)}: {balancer} {_WORDS.get(response, _SILENT)}")
+    if not responses:
+        click.echo("rosterd: the cluster has no balancer", err=True)
+    if FORGOTTEN not in responses.values():
+        return 1
+    note_act(settings_file, f"forget {service}", reason)
+    return 0 if set(responses.values()) <= {FORGOTTEN, UNKNOWN} else 1
+
+
+async def _ask(serf: SerfSettings, service: str) -> Mapping[str, str]:
+    """Return the response of each balancer; empty for one that gives none."""
+    address, key = serf.host_port, serf.plain_auth_key
+    alive = (each for each in await members(address, key) if each.status == b"alive")
+    names = sorted(shown_name(each.name) for each in alive if each.tags.get(b"role") == ROLE.encode())
+    payload = service.encode("ascii", "replace")[:128]
+    responses = await ask_balancers(address, key, QUERY, payload, names, ANSWER_WITHIN_S)
+    return {name: responses.get(name, b"").decode("ascii", "replace") for name in names}

@@ -1,0 +1,93 @@
+"""What the members of each role declare. Pure; only the members and services that have changed are visited.
+
+A member counts while it is alive or still has a server, so that a route lasts as long as the traffic to it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+
+from rosterd.members.table import EMPTY, Table, changed_names
+from rosterd.model import Entry, Member, Server, Status
+from rosterd_node.declaration import Declaration, DeclarationError, parse
+
+
+@dataclass(frozen=True, slots=True)
+class Invalid:
+    """Tags that are meant as a declaration, and do not parse."""
+
+    role: str
+    reason: str
+
+
+Offer = Declaration | Invalid
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """The members of one role. `served` are the offers of its servers, with None for a member that is not known."""
+
+    offers: frozenset[Offer] = frozenset()
+    served: frozenset[Offer | None] = frozenset()
+    has_servers: bool = False
+
+
+NO_DEMAND = Demand()
+
+
+class Declarers:
+    def __init__(self) -> None:
+        self.demands: Mapping[str, Demand] = {}
+        """By role. It stays the same object until a demand changes."""
+        self._offers: dict[str, dict[str, Offer]] = {}
+        """By role and member."""
+        self._roles: dict[str, str] = {}
+        self._table = EMPTY
+        self._served: Mapping[str, Mapping[str, Server]] = {}
+
+    def members_with(self, offer: Offer) -> tuple[str, ...]:
+        return tuple(sorted(name for name, each in self._offers.get(offer.role, {}).items() if each == offer))
+
+    def follow(self, table: Table, served: Mapping[str, Mapping[str, Server]], declared: Container[str]) -> None:
+        """Take the members, and the servers by service, of which those of the `declared` services count."""
+        changed = changed_names(self._table, table)
+        roles = {role for name in changed for role in self._take(name, table.entries.get(name))}
+        for service in served.keys() | self._served.keys() if changed or served is not self._served else ():
+            lines = served.get(service, {})
+            if service in declared and (lines is not self._served.get(service) or not lines.keys().isdisjoint(changed)):
+                roles.add(service)
+        self._table, self._served = table, served
+        found = {role: self._demand_of(role) for role in roles}
+        if any(demand != self.demands.get(role, NO_DEMAND) for role, demand in found.items()):
+            self.demands = {role: each for role, each in {**self.demands, **found}.items() if each != NO_DEMAND}
+
+    def _take(self, name: str, entry: Entry | None) -> set[str]:
+        """Note a member's offer, and return the roles that this concerns."""
+        roles = set()
+        if (before := self._roles.pop(name, None)) is not None:
+            del self._offers[before][name]
+            roles.add(before)
+        if entry is not None and isinstance(entry.subject, Member) and (offer := _offer_of(entry.subject)):
+            self._offers.setdefault(offer.role, {})[name] = offer
+            self._roles[name] = offer.role
+            roles.add(offer.role)
+        return roles
+
+    def _demand_of(self, role: str) -> Demand:
+        entries, lines, offers = self._table.entries, self._served.get(role, {}), self._offers.pop(role, {})
+        for name in [name for name in offers if name not in lines and entries[name].status is not Status.ALIVE]:
+            del offers[name], self._roles[name]
+        if offers:
+            self._offers[role] = offers
+        served: set[Offer | None] = {offers[name] for name in lines if name in offers}
+        if not all(name in entries and isinstance(entries[name].subject, Member) for name in lines.keys() - offers):
+            served.add(None)
+        return Demand(frozenset(offers.values()), frozenset(served), bool(lines))
+
+
+def _offer_of(member: Member) -> Offer | None:
+    try:
+        return parse(member.tags)
+    except DeclarationError as error:
+        return Invalid((member.role or "")[:64], str(error))
