@@ -33,7 +33,7 @@ CLIENTS = 24
 WITHIN_S = 60.0
 MAX_BACKGROUND_REQUESTS = 20_000
 
-PREFIX = "/app"
+HOST, PREFIX = "pairs", "/app"
 SERVER_NAME = "app.internal"
 
 # Python has no HTTP/2 server, so a HAProxy stands before the application, and stops and starts with it.
@@ -126,7 +126,9 @@ class Cluster:
         self.nodes = [Node(f"web{number}", zone) for number, zone in enumerate(ZONES)]
         services = self._prepare(directory)
         proxy = {"socket_timeout_s": 2.0, "connect_timeout_s": 10.0, "last_server_grace_s": 5}
-        self.balancer = Balancer(directory, {"services": services, "proxy": proxy})
+        self.has_prefix, self.tags = "paths" in self.service, {"role": "backend"}
+        settings = self._as_block() if "hosts" in self.service else {"services": services}
+        self.balancer = Balancer(directory, {**settings, "proxy": proxy})
         self.balancer.agent.tags = {**self.balancer.agent.tags, "zone": ZONES[0]}
         self.daemon, self.haproxy, self.until = self.balancer.daemon, self.balancer.haproxy, self.balancer.until
         self._incarnations = count()
@@ -155,6 +157,13 @@ class Cluster:
             canary = {"name": "canary", "match": {"role": "canary"}, "canary_of": "nodes", "canary_percent": percent}
             services.append(canary)
         return services
+
+    def _as_block(self):
+        """Let the nodes declare the service, and return the settings that allow that."""
+        self.tags = {"role": self.service.pop("name"), "hosts": HOST}
+        if self.has_prefix:
+            self.tags |= {"paths": self.service.pop("paths")[0], "strip_path": str(self.service.pop("strip_path"))}
+        return {"declared": [self.service]}
 
     @classmethod
     @contextmanager
@@ -195,7 +204,7 @@ class Cluster:
             node.address,
             Path(tempfile.mkdtemp(dir=self.balancer.directory)),
             name=f"{node.label}-{next(self._incarnations)}",
-            tags={"role": "backend", "port": str(node.port), "zone": node.zone, "node": node.label},
+            tags={**self.tags, "port": str(node.port), "zone": node.zone, "node": node.label},
             join=(self.balancer.agent.gossip,),
             settings={"event_handlers": [f"query:{state_handler.QUERY}={shlex.join(handler)}"]},
         ).start()
@@ -259,7 +268,7 @@ class Cluster:
         With `sticky = "source"` each request comes from another address. A client that pauses keeps its cookie.
         """
         writer, cookie, is_by_source = None, "", self.service.get("sticky") == "source"
-        path = PREFIX + path if "paths" in self.service else path
+        path = PREFIX + path if self.has_prefix else path
         for number in numbers:
             source = (f"127.0.{1 + number // 250}.{1 + number % 250}", 0) if is_by_source else None
             head = ""
@@ -268,7 +277,7 @@ class Cluster:
                     if writer is None:
                         front = self.balancer.address, self.haproxy.port
                         reader, writer = await asyncio.open_connection(*front, local_addr=source)
-                    headers = f"host: pairs\r\n{cookie}content-length: 0\r\n"
+                    headers = f"host: {HOST}\r\n{cookie}content-length: 0\r\n"
                     writer.write(f"{method} {path} HTTP/1.1\r\n{headers}\r\n".encode())
                     head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
             label = head.partition("x-node: ")[2].partition("\r")[0]

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import NamedTuple
 
-from tests.pairs.cluster import PREFIX, SERVER_NAME, ZONES
+from tests.pairs.cluster import HOST, PREFIX, SERVER_NAME, ZONES
 
 SICK, STARTING, OPERATED, REMOTE = 0, 1, 2, 4
 """The nodes by their part. The rest stays as it is."""
@@ -84,6 +84,7 @@ FEATURES = {
     "static": Feature({"static_servers": True}, algorithms=ALGORITHMS),
     "paths": Feature({"paths": [PREFIX], "strip_path": True}, algorithms=ALGORITHMS),
     "canary": Feature({"canary_percent": 50}, algorithms=ALGORITHMS),
+    "declared": Feature({"hosts": [HOST]}, algorithms=ALGORITHMS, excludes=("static", "canary")),
 }
 
 

@@ -65,9 +65,24 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
         )
 
 
+def check_routes(balancer: Balancer, before: set[str]) -> None:
+    """Check that a declared service has the host of each member that it serves; `before` are its earlier hosts."""
+    hosts, served = declared_hosts(balancer), balancer.served_names
+    needed = {dict(node.tags).get("hosts") for name, node in _members(balancer.heard).items() if name in served}
+    if missing := needed - hosts - {None}:
+        raise LawBroken(f"{balancer.name}: has no route for {sorted(missing)}")
+    if before and not hosts:
+        raise LawBroken(f"{balancer.name}: has forgotten the declared service")
+
+
+def declared_hosts(balancer: Balancer) -> set[str]:
+    services = balancer.loop.rollout.last_good_or_candidate.services
+    return {host for service in services for host in service.hosts}
+
+
 def _may_stand_by(balancer: Balancer, cluster: Cluster) -> set[str]:
     """Return the members that need no weight while another server takes the requests."""
-    (service,) = balancer.loop.settings.services
+    (service,) = balancer.loop.settings.trial_services
     if not (service.prefer and serving(balancer)):
         return set()
     return cluster.outliers | {name for name, node in balancer.heard.items() if _zone(node) != balancer.zone}
@@ -138,7 +153,7 @@ async def settle(world: World) -> None:
 def check_rest(world: World) -> None:
     """Check that HAProxy and the file match the desired state after a quiet time, and that all balancers agree.
 
-    Only the first configuration and a HAProxy that does not answer are reasons for a reload.
+    Only the first configuration, a declared service and a HAProxy that does not answer are reasons for a reload.
 
     If no member asks for traffic, each balancer keeps the last server that it knew, which may differ between them.
     """
@@ -146,7 +161,7 @@ def check_rest(world: World) -> None:
     for balancer in world.balancers:
         report, planned = balancer.loop.report(), balancer.loop.reconciler.planner.planned
         reloads, is_by_reload = balancer.haproxy.reloads, balancer.loop.settings.proxy.apply_mode == "reload"
-        if reloads > 1 + balancer.troubles and not is_by_reload:
+        if reloads > 1 + world.cluster.declares + balancer.troubles and not is_by_reload:
             raise LawBroken(f"{balancer.name}: {reloads} reloads, and only the first one is for the servers")
         if planned.plan != Nothing():
             raise LawBroken(f"{balancer.name}: does not come to rest: {planned.plan}")
@@ -160,6 +175,9 @@ def check_rest(world: World) -> None:
         if unchecked := balancer.haproxy.unchecked:
             raise LawBroken(f"{balancer.name}: the health checks of these servers stay off: {sorted(unchecked)}")
         _check_servers(balancer, _members(world.cluster.nodes), wanted)
+        declared = {dict(node.tags).get("hosts") for node in _members(world.cluster.nodes).values()}
+        if world.cluster.declares and any(wanted.values()) and declared_hosts(balancer) != declared:
+            raise LawBroken(f"{balancer.name}: has the hosts {declared_hosts(balancer)} instead of {declared}")
     if any(wanted.values()) and len(set(digests.values())) > 1:
         raise LawBroken(f"balancers differ: {digests}")
 
@@ -175,7 +193,7 @@ def _wanted(known: Mapping[str, Node]) -> dict[str, int]:
 
 
 def _check_servers(balancer: Balancer, members: Mapping[str, Node], wanted: Mapping[str, int]) -> None:
-    runs, (service,) = balancer.haproxy.weights(), balancer.loop.settings.services
+    runs, (service,) = balancer.haproxy.weights(), balancer.loop.settings.trial_services
     if service.prefer:
         wrong = differing(runs, shares(balancer.zone, service.spill_below, members, wanted))
     else:

@@ -34,11 +34,15 @@ class Manner:
     name: str
     proxy: Mapping[str, Any]
     service: Mapping[str, Any]
+    is_declared: bool = False
+    """True if the members declare the service, each with one of a few hosts."""
 
     @cached_property
     def settings(self) -> Settings:
         """All settings."""
         proxy = {"observe_interval_s": OBSERVE_S, "drain_timeout_s": 5.0, **self.proxy}
+        if self.is_declared:
+            return Settings.model_validate({"proxy": proxy, "declared": [{"hosts": ["*.test"], **self.service}]})
         return Settings.model_validate({"proxy": proxy, "services": [{"name": "nodes", **self.service}]})
 
     @cached_property
@@ -61,7 +65,9 @@ SHARING: Final = Manner(
 LEASTCONN: Final = Manner("the same with leastconn", {}, {**SHARING.service, "balance": "leastconn"})
 RELOADING: Final = Manner("by reloads alone", {"apply_mode": "reload"}, {})
 
-MANNERS: Final = (PLAIN, SHARING, PLAIN, RELOADING, LEASTCONN)
+DECLARED: Final = Manner("with a service that its members declare", {}, {}, is_declared=True)
+
+MANNERS: Final = (PLAIN, SHARING, DECLARED, RELOADING, LEASTCONN)
 
 
 def manner_of(seed: int) -> Manner:

@@ -13,9 +13,11 @@ from tests.simulation.laws import (
     REST_S,
     LawBroken,
     check_rest,
+    check_routes,
     check_silence,
     check_traffic,
     check_weights,
+    declared_hosts,
     settle,
 )
 from tests.simulation.manner import Manner, manner_of
@@ -71,6 +73,7 @@ async def _broken_law(place: World, script: Sequence[Incident], work: Work) -> s
         for incident in script:
             before = [balancer.served_names & balancer.answered_names for balancer in place.balancers]
             was_silent = [not balancer.has_agent for balancer in place.balancers]
+            hosts = {balancer.name: declared_hosts(balancer) for balancer in place.balancers}
             await play(place, incident)
             work.check(place, incident.pause_s)
             for balancer, served, silent in zip(place.balancers, before, was_silent, strict=True):
@@ -78,6 +81,7 @@ async def _broken_law(place: World, script: Sequence[Incident], work: Work) -> s
                     check_silence(balancer, served)
                 if incident.pause_s >= NOTICED_S:
                     check_traffic(balancer, place.cluster)
+                    check_routes(balancer, hosts[balancer.name])
                     check_weights(balancer, place.cluster)
         await settle(place)
         check_rest(place)

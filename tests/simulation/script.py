@@ -45,10 +45,11 @@ def _join(world: World, incident: Incident) -> None:
     known = world.cluster.nodes.get(_name(number))
     world.cluster.failures.pop(_name(number), None)
     if known is None:
+        declaration = ("role", "nodes"), ("hosts", f"site{number % 4}.test")
         world.cluster.nodes[_name(number)] = Node(
             _name(number),
             f"10.0.{number // 250}.{number % 250 + 1}",
-            tags=(("zone", ZONES[number % len(ZONES)]),),
+            tags=(("zone", ZONES[number % len(ZONES)]), *(declaration if world.cluster.declares else ())),
         )
     else:
         world.cluster.change(known.name, status="alive")

@@ -73,6 +73,7 @@ class Cluster:
     """The members that fail their health checks, each with HAProxy's status for the failure."""
     outliers: set[str] = field(default_factory=set)
     """The members that fail far more requests than their peers."""
+    declares: bool = False
 
     def change(self, name: str, **changes: object) -> None:
         """Change a member."""
@@ -271,7 +272,7 @@ def _metrics() -> Metrics:
 async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterator[World]:
     """Create a world without members."""
     asyncio.get_running_loop().set_default_executor(_AtOnce())
-    cluster = Cluster()
+    cluster = Cluster(declares=manner.is_declared)
     found = [
         _balancer(directory / f"lb{number}", ZONES[number % len(ZONES)], cluster, manner) for number in range(balancers)
     ]

@@ -30,6 +30,7 @@ from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.old_workers import OldWorkers, gone_members
@@ -80,6 +81,7 @@ def build_dependencies(
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir),
         good_overrides=GoodOverrides(proxy.state_dir),
+        claims_file=ClaimsFile(proxy.state_dir),
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
         installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock),

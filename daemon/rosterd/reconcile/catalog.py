@@ -58,9 +58,8 @@ def declared_once(revision: ConfigRevision, members: Table, served: ServersByBac
 
 
 class Catalog:
-    def __init__(self, rollout: Rollout, steps: LongSteps, now: float) -> None:
-        self._rollout, self._steps = rollout, steps
-        self._file = ClaimsFile(rollout.last_good_or_candidate.settings.proxy.state_dir)
+    def __init__(self, rollout: Rollout, file: ClaimsFile, steps: LongSteps, now: float) -> None:
+        self._rollout, self._file, self._steps = rollout, file, steps
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         self._errors: frozenset[ServiceError] = frozenset()

@@ -32,6 +32,7 @@ from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.catalog import Catalog
+from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.deployer import ConfigDeployer
@@ -79,6 +80,7 @@ class Dependencies:
     edits: Edits
     good_template: GoodTemplate
     good_overrides: GoodOverrides
+    claims_file: ClaimsFile
     renderer: IncrementalRenderer
     runtime: HAProxySocket
     installer: Installer
@@ -124,7 +126,7 @@ class Reconciler:
             clock=clock,
         )
         self.health = HealthHistory()
-        self.catalog = Catalog(rollout, deps.steps, clock())
+        self.catalog = Catalog(rollout, deps.claims_file, deps.steps, clock())
         self.decider = Decider(
             agent=agent,
             membership=membership,
