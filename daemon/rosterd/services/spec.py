@@ -495,6 +495,8 @@ class ServiceSettings(Section):
     def _refuse_frontends(cls, name: str) -> str:
         if name in {"traffic", "stats"}:
             raise ValueError(f"{name} is the name of a frontend: choose another one")
+        if name == "from":
+            raise ValueError("HAProxy reads from as a keyword in place of a name: choose another one")
         if name == ACME_BACKEND:
             raise ValueError(f"{name} is the name of the backend for tls.acme_challenge: choose another one")
         return name

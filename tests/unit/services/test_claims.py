@@ -137,6 +137,7 @@ STRICT = {"hosts": ["*.internal.apps.test"], "balance": "leastconn"}
         ({"role": "web", "hosts": "a.apps.test"}, "service www"),
         ({"role": "admin", "hosts": "a.apps.test"}, "section"),
         ({"role": "stats", "hosts": "a.apps.test"}, "frontend"),
+        ({"role": "from", "hosts": "a.apps.test"}, "keyword"),
         ({"role": "shop", "paths": "/static/css"}, "service static"),
         ({"role": "shop", "paths": "/"}, "every request"),
         (shop("a.apps.test,a.internal.apps.test"), "different [[declared]] blocks"),
