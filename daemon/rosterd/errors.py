@@ -33,6 +33,12 @@ class KeysError(RosterdError):
     exit_code = 13
 
 
+class AcmeError(RosterdError):
+    """The ACME account key or the stored certificates cannot be read or written."""
+
+    exit_code = 15
+
+
 class SettingsError(RosterdError):
     """One or more settings are wrong."""
 

@@ -41,6 +41,9 @@ TLS_SUFFIX = ".tls"
 CERTIFICATES, DEFAULT_CERTIFICATE = "sites", "default.pem"
 """In that directory: the folder of all certificates, and the one for clients that request none of their names."""
 
+ACME_MAP = "acme.map"
+"""In that directory: the names that have a certificate, and the thumbprint of the ACME account."""
+
 UNIX_PREFIX = "unix:"
 """Prefix of an address that is the path of a socket."""
 

@@ -191,6 +191,24 @@ groups:
           summary: '{{ $value }} files of certificates cannot be used'
           description: 'HAProxy keeps the certificates that it has. rosterd status names the files and the reasons.'
           runbook: docs/troubleshooting.md#a-certificate-is-rejected-or-expires
+      - alert: RosterdAcmeFailing
+        expr: rosterd_acme_names{state="failed"} > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'orders for {{ $value }} names fail'
+          description: 'rosterd status gives the names, the reasons and the next attempts.'
+          runbook: docs/troubleshooting.md#an-automatic-certificate-is-missing
+      - alert: RosterdAcmeRenewalOverdue
+        expr: rosterd_acme_names{state="overdue"} > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'the certificates of {{ $value }} names have not been renewed'
+          description: 'Under a sixth of their lifetime is left: 15 of 90 days. Then browsers refuse the sites.'
+          runbook: docs/troubleshooting.md#an-automatic-certificate-is-missing
       - alert: RosterdSessionsCut
         expr: increase(rosterd_sessions_cut_total[10m]) > 0
         labels:

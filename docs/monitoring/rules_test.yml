@@ -29,6 +29,46 @@ tests:
         exp_alerts: []
   - interval: 1m
     input_series:
+      - series: 'rosterd_acme_names{state="failed", instance="b1", job="rosterd"}'
+        values: '2x100'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: RosterdAcmeFailing
+        exp_alerts: []
+      - eval_time: 1h10m
+        alertname: RosterdAcmeFailing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              state: failed
+              instance: b1
+              job: rosterd
+            exp_annotations:
+              summary: 'orders for 2 names fail'
+              description: 'rosterd status gives the names, the reasons and the next attempts.'
+              runbook: 'docs/troubleshooting.md#an-automatic-certificate-is-missing'
+  - interval: 1m
+    input_series:
+      - series: 'rosterd_acme_names{state="overdue", instance="b1", job="rosterd"}'
+        values: '2x100'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RosterdAcmeRenewalOverdue
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: RosterdAcmeRenewalOverdue
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              state: overdue
+              instance: b1
+              job: rosterd
+            exp_annotations:
+              summary: 'the certificates of 2 names have not been renewed'
+              description: 'Under a sixth of their lifetime is left: 15 of 90 days. Then browsers refuse the sites.'
+              runbook: 'docs/troubleshooting.md#an-automatic-certificate-is-missing'
+  - interval: 1m
+    input_series:
       - series: 'rosterd_certificate_expiry_timestamp_seconds{file="site.pem", instance="b1", job="rosterd"}'
         values: '1210200x100'
     alert_rule_test:

@@ -135,6 +135,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd init --join - <<< TOKEN",
         "apt install keepalived nftables",
         "rosterd init --vip 192.0.2.10/24",
+        "ssh root@first-balancer rosterd acme export-key | rosterd acme import-key",
         "rosterd handover",
         "rosterd handover --end",
         "rosterd keys rotate",

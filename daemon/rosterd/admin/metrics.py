@@ -20,6 +20,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from rosterd.admin.acme_metrics import acme_metrics
 from rosterd.api.overview import PASSING, Overview
 from rosterd.api.status import first_to_expire
 from rosterd.model import AdminState, Status
@@ -159,6 +160,7 @@ def _old_workers(report: Report, workers: Sequence[OldWorker]) -> Iterator[Metri
 
 
 def _certificates(report: Report) -> Iterator[Metric]:
+    yield from acme_metrics(report.acme)
     files = first_to_expire(report.certificates)
     expiry: Values = {(each.file,): each.expires_at for each in files if each.expires_at is not None}
     text = "Time at which a certificate for HTTPS expires, in seconds since 1970; of at most 100 files."

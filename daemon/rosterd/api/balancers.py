@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 
 from rosterd.api import schema
+from rosterd.api.acme import differing_accounts
 from rosterd.api.wording import duration
 from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
@@ -54,6 +55,7 @@ def own_state(report: Report) -> BalancerState:
         digests=runs.service_digests if runs else {},
         serving_for_s=max(0.0, report.now - runs.since) if runs else 0.0,
         routes_digest="" if report.claims is None else _routes_digest(report.claims),
+        acme_thumbprint=report.acme.thumbprint if report.acme else "",
     )
 
 
@@ -76,7 +78,7 @@ def balancers_answer(report: Report, states: Mapping[str, BalancerState]) -> sch
     """`states` are the balancers' responses, by Serf name."""
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
     found += _lost(report)
-    differences = [*_differences(found)]
+    differences = [*_differences(found), *differing_accounts(states)]
     return {
         "agree": not differences,
         "differences": differences,
@@ -105,6 +107,7 @@ def _row(balancer: _Asked, *, is_self: bool) -> schema.Balancer:
         "members": state.members if state else None,
         "servers_digest": (state.servers_digest or None) if state else None,
         "serving_for_s": state.serving_for_s if state and state.servers_digest else None,
+        "acme_thumbprint": (state.acme_thumbprint or None) if state else None,
     }
 
 

@@ -15,6 +15,7 @@ from string import punctuation
 from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema, server_remedies
+from rosterd.api.acme import acme_stages, is_redirected
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -333,7 +334,8 @@ def _is_url(report: Report, name: str) -> bool:
 
 def _url_explanation(report: Report, url: str, what_if: str) -> schema.Explanation:
     stages = list(_stages_of_url(report, url, _would_serve if what_if else serving_in))
-    reaches = [stage.service for stage in stages if stage.name == "servers" and stage.holds]
+    is_stopped = any(stage.setting == "acme.enabled" and not stage.holds for stage in stages)
+    reaches = [stage.service for stage in stages if stage.name == "servers" and stage.holds and not is_stopped]
     return {
         "node": url,
         "what_if": what_if,
@@ -354,7 +356,9 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
         yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
-    if parts.scheme == "http" and report.tls.is_on and report.tls.redirect and not is_challenge:
+    of_acme = acme_stages(report.acme, parts.scheme, host, path)
+    yield from (Stage(name=name, holds=holds, text=text, setting="acme.enabled") for name, holds, text in of_acme)
+    if parts.scheme == "http" and is_redirected(report, host, path) and not is_challenge:
         yield _passes("redirect", "clients get 301 to HTTPS, where the next stages apply", setting="tls.redirect")
     found = Router(report.services, report.unrouted, report.service_table.fences).matching(host, path)
     route, name = found[0] if found else (DEFAULT, None)

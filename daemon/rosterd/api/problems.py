@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from shlex import quote
 
+from rosterd.api import acme_wording
 from rosterd.api.wording import (
     Json,
     Mood,
@@ -40,6 +41,7 @@ AGENT, HAPROXY, NOT_READY, NOT_SERVING = "Serf agent", "HAProxy", "not ready", "
 GUARD, GUARD_OVERRIDDEN = "isolation guard", "guard overridden"
 EDIT_REJECTED, ACTION_FAILED, NOT_APPLIED = "edit rejected", "apply failed", "not applied"
 CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state ignored", "fallback"
+ACME = "ACME"
 SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
 DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
@@ -100,6 +102,7 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
 
 
 def _of_certificates(status: Json) -> Iterator[Trouble]:
+    yield from (Trouble(ACME, text, urgent=urgent) for text, urgent in acme_wording.problems(status.get("acme")))
     for row in (status.get("certificates") or {"files": ()})["files"]:
         left_s, day = row["expires_in_s"], (row["expires_at"] or "")[:10]
         expires = f"expires on {day}" if (left_s or 0) > 0 else f"expired on {day}"
@@ -239,6 +242,8 @@ def health_of(status: Json) -> Verdict:
 
 def _lacks_certificate(status: Json) -> bool:
     found = status.get("certificates") or {"total": 0}
+    if (status.get("acme") or {}).get("served"):
+        return False
     return bool(found["total"] and found.get("valid") == 0)  # a daemon of 0.1.0 does not count them
 
 
@@ -297,6 +302,7 @@ REMEDIES: Mapping[str, Remedy] = {
     NOT_APPLIED: Remedy("a-change-cannot-be-applied", "rosterd plan"),
     FALLBACK: Remedy("a-service-does-not-serve", _EXPLAIN),
     CERTIFICATE: Remedy("a-certificate-is-rejected-or-expires", "rosterd check"),
+    ACME: Remedy("an-automatic-certificate-is-missing", "rosterd check"),
     OPEN: Remedy("gossip-is-open", "serf keygen"),
     DISPLACED: Remedy("a-server-is-displaced", _EXPLAIN),
     BARRED: Remedy("a-server-is-barred", _EXPLAIN),

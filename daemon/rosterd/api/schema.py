@@ -97,6 +97,8 @@ class Balancer(TypedDict):
     """Digest of the servers that its HAProxy runs: equal on balancers that serve the same ones."""
     serving_for_s: Annotated[float | None, VOLATILE]
     """Seconds since these servers last changed."""
+    acme_thumbprint: str | None
+    """Digest of its ACME account key; null without ACME."""
 
 
 class Difference(TypedDict):
@@ -107,7 +109,7 @@ class Difference(TypedDict):
     text: str
     """The difference in words."""
     for_s: Annotated[float | None, VOLATILE]
-    """Seconds for which they have served different servers; null for a balancer whose servers are not known."""
+    """Seconds for which they have served different servers; null if the difference is not in known servers."""
 
 
 class Balancers(TypedDict):
@@ -145,6 +147,38 @@ class Certificates(TypedDict):
     """Number of those for which HAProxy has a certificate that has not expired."""
     files: list[Certificate]
     """At most 100 of them: those with an error first, then those that expire first."""
+
+
+class AcmeName(TypedDict):
+    """A host name, and its automatic certificate."""
+
+    name: str
+    """The name."""
+    state: Literal["overdue", "failed", "pending", "skipped", "valid", "file"]
+    """`overdue`: under a sixth of the lifetime is left. `skipped`: never ordered. `file`: `tls.certificates` has it."""
+    reason: str
+    """Why the last attempt failed, or why the name waits or is skipped; else empty."""
+    expires_at: str | None
+    """Time at which the automatic certificate that HAProxy has expires (UTC); null without one."""
+    next_attempt_at: str | None
+    """Time of the next order or renewal (UTC); null if none is planned."""
+
+
+class Acme(TypedDict):
+    """The automatic certificates."""
+
+    directory: str
+    """URL of the CA's directory."""
+    thumbprint: str | None
+    """Digest of the account key, which must be equal on all balancers behind one address; null if not known."""
+    error: str
+    """Why the account key or the stored files cannot be used; else empty."""
+    states: dict[str, int]
+    """Number of names in each state."""
+    served: int
+    """Number of names for which HAProxy has an automatic certificate that has not expired."""
+    names: list[AcmeName]
+    """At most 100 names, in the order of the states above."""
 
 
 class Displaced(TypedDict):
@@ -759,6 +793,8 @@ class Status(TypedDict):
     """Which part of the servers of all services is listed."""
     certificates: Certificates
     """The certificates for HTTPS."""
+    acme: Acme | None
+    """The automatic certificates; null unless `acme.enabled` is set."""
     traffic: Reading
     """How the traffic figures were obtained."""
     guard: str

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Literal
 
 from rosterd.api import schema
+from rosterd.api.acme import acme_answer
 from rosterd.api.exclusions import (
     barred_answer,
     damped_answer,
@@ -409,6 +410,7 @@ def status_frame(
         "services": services_answer(overview, reading),
         "page": _page(page),
         "certificates": certificates_answer(report.certificates, report.time_of_day),
+        "acme": acme_answer(report.acme),
         "traffic": {
             "age_s": None if reading.at is None else max(0.0, report.age_s(reading.at)),
             "error": reading.error,

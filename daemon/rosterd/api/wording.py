@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
+from rosterd.api import acme_wording
+
 Json = Mapping[str, Any]
 
 UNKNOWN = "-"
@@ -379,6 +381,7 @@ def details_of(status: Json) -> Iterator[tuple[str, str]]:
     yield "Config", _configuration(status)
     if certificates := _certificates(status):
         yield "HTTPS", certificates
+    yield from acme_wording.details(status.get("acme"))
     if status["traffic"]["error"]:
         yield "Statistics", f"unavailable: {status['traffic']['error']}"
     yield "Serf agent", _connection(agent, f"health score {agent['health_score']} (0 is best)")

@@ -6,21 +6,24 @@ Rules:
   later blocks no edit: the keeper holds its last good copy.
 - Clients are not redirected to HTTPS before there is a certificate, except where they need one of their own: plain
   HTTP would then let everybody in.
+- With ACME, HAProxy decides about the redirect for each name, and the files that its settings name are checked too.
 - The first start has no configuration to keep, so it serves with the files that can be used.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 
+from rosterd.certificates.acme.schedule import why_not_ordered
 from rosterd.certificates.changes import PLACEHOLDER_NAME, BadCertificate, Copies, FileResult, Wanted, wanted
 from rosterd.certificates.folder import certificate_in, read_sources, sources_in, unreadable
 from rosterd.errors import SettingsError
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.settings import ProxySettings, Settings, TlsSettings
+from rosterd.settings.acme import AcmeSettings
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import read_regular
 from rosterd.system.process import forbid_core_dumps
@@ -45,11 +48,12 @@ class Admission:
 
     async def checked(self, settings: Settings) -> Wanted:
         """Return what HAProxy should have. Raises `SettingsError` with each file that cannot be used."""
+        await self._check_acme(settings.acme)
         found = await self.survey(settings.tls, {})
         key = f"tls.certificates {settings.tls.certificates}"
         if errors := tuple(f"{key}/{each.file}: {each.error}" for each in found.files if each.error):
             raise SettingsError(errors)
-        if settings.tls.is_on and not found.copies and _serves_certificate(settings.proxy):
+        if settings.tls.is_on and not (settings.tls.acme or found.copies) and _serves_certificate(settings.proxy):
             raise SettingsError(
                 (f"{key}: it has no certificate, but HAProxy serves HTTPS: put the certificates there",)
             )
@@ -59,6 +63,13 @@ class Admission:
         """Return what to apply of edited settings. Raises `SettingsError` if the applied ones have to stay."""
         tls, before = settings.tls, applied.tls
         is_new = (tls.certificates, tls.default_certificate) != (before.certificates, before.default_certificate)
+        if tls.acme:
+            if is_new:
+                await self.checked(settings)
+            elif settings.acme != applied.acme:
+                await self._check_acme(settings.acme)
+            return settings
+        is_new |= before.acme
         if not tls.is_on or (not is_new and (before.redirect or not tls.redirect)):
             return settings
         try:
@@ -71,7 +82,7 @@ class Admission:
 
     async def at_start(self, settings: Settings) -> Settings:
         """Return what to apply at a start. Raises `SettingsError` if HAProxy has to stay without HTTPS."""
-        if not settings.tls.is_on or _serves_certificate(settings.proxy):
+        if not settings.tls.is_on or settings.tls.acme or _serves_certificate(settings.proxy):
             return settings
         if _has_https(settings.proxy) is False:
             return await self.of_edit(settings, without_https(settings))
@@ -80,15 +91,37 @@ class Admission:
                 return settings
         return settings if _has_real_copy(settings.proxy) else _without_redirect(settings)
 
+    async def _check_acme(self, acme: AcmeSettings) -> None:
+        if acme.enabled and (acme.account_key_file or acme.ca_file):
+            try:
+                await self._reader.run(partial(_check_acme_files, acme))
+            except FilesHang as error:
+                raise SettingsError((f"acme.account_key_file or acme.ca_file: {error}",)) from error
+
+
+def uncovered(host: str, acme: AcmeSettings) -> Iterator[str]:
+    """Yield a warning for a host that no file covers, unless it will get an automatic certificate."""
+    if not acme.enabled:
+        yield f"services.hosts: no certificate has the name {host}"
+    elif reason := why_not_ordered(host, acme):
+        yield f"services.hosts: no certificate is ordered for {host}: {reason}"
+
 
 def without_https(settings: Settings) -> Settings:
-    return settings.model_copy(update={"tls": TlsSettings()})
+    return settings.model_copy(update={"tls": TlsSettings(), "acme": AcmeSettings()})
 
 
 def _without_redirect(settings: Settings) -> Settings:
     if not settings.tls.redirect or settings.tls.client_ca_file:
         return settings
     return settings.model_copy(update={"tls": settings.tls.model_copy(update={"redirect": False})})
+
+
+def _check_acme_files(acme: AcmeSettings) -> None:
+    from rosterd.certificates.acme.account import check_files  # noqa: PLC0415  its libraries cost memory
+
+    forbid_core_dumps()
+    check_files(acme)
 
 
 def _read_folder(tls: TlsSettings) -> Mapping[str, FileResult]:

@@ -273,5 +273,9 @@ def _date_error(certificate: Certificate, now: float) -> str:
     return ""
 
 
+def utc_time(time: float) -> str:
+    return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
 def _date(time: float) -> str:
     return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%d %H:%M UTC")

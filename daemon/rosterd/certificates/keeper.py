@@ -18,12 +18,14 @@ import asyncio
 import contextlib
 import re
 import ssl
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
 
 import structlog
 
+from rosterd.certificates.acme_map import update_map, write_map
+from rosterd.certificates.automatic import Automatic, map_entries, name_in, of_operator, with_automatic
 from rosterd.certificates.changes import (
     MARKER,
     PLACEHOLDER_NAME,
@@ -46,12 +48,12 @@ from rosterd.certificates.changes import (
 )
 from rosterd.certificates.folder import NOTHING_FOUND, WatchedFolder, certificate_in, stand_in, unreadable
 from rosterd.errors import ProxyError
-from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
+from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import Settings, TlsSettings
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FilesHang
-from rosterd.system.files import Rights, put_in_place, read_regular, write_beside
+from rosterd.system.files import Rights, put_in_place, read_regular, replace_file, write_beside
 from rosterd.system.process import forbid_core_dumps
 from rosterd.system.settling import FileChange
 from rosterd.system.watcher import Watcher
@@ -84,6 +86,8 @@ def write_copies(directory: Path, wanted: Copies, changes: Mapping[str, CopyChan
     """
     for folder in directory, directory / CERTIFICATES:
         folder.mkdir(_DIRECTORY_MODE, exist_ok=True)
+    if not (directory / ACME_MAP).exists():  # HAProxy refuses a configuration whose map is missing
+        replace_file(directory / ACME_MAP, b"", _FILE_RIGHTS)
     if DEFAULT_CERTIFICATE not in wanted:
         wanted = {**wanted, DEFAULT_CERTIFICATE: stand_in()}
         changes = {**changes, DEFAULT_CERTIFICATE: CopyChange.ADD}
@@ -201,12 +205,18 @@ MAX_NAMES_LOGGED = 20
 
 
 class CertificateKeeper:
-    """Follows the folder that the applied settings name."""
+    """Follows the folder that the applied settings name, and the automatic certificates that it is offered."""
 
     def __init__(self, socket: HAProxySocket, clock: Callable[[], float], time_of_day: Callable[[], float]) -> None:
         """Start without HTTPS; `clock` is monotonic seconds, `time_of_day` seconds since 1970."""
         self.files: tuple[CertificateFile, ...] = ()
         """The files of the folder, and what HAProxy has of them."""
+        self.automatic: Mapping[str, CertificateFile] = {}
+        """The same for the automatic certificates, by name."""
+        self.thumbprint = ""
+        """The thumbprint with which HAProxy is known to answer challenges."""
+        self.on_change: Callable[[], object] = lambda: None
+        """Called when one of these three may have changed."""
         self.time_of_day = time_of_day
         self._socket = socket
         self._clock = clock
@@ -214,7 +224,9 @@ class CertificateKeeper:
         self._noted = asyncio.Event()
         self._tls = TlsSettings()
         self._folder: WatchedFolder | None = None
-        """None without HTTPS."""
+        """None without `tls.certificates`."""
+        self._offered = self._followed = Automatic()
+        self._written_thumbprint = ""
         self._directory = Path()
         self._copies: Copies = {}
         self._accepted: Copies = {}
@@ -239,16 +251,21 @@ class CertificateKeeper:
         if settings.tls == self._tls:
             return
         async with self._one_at_a_time:
+            if not self._tls.is_on:  # without HTTPS, the operator may have deleted the copies
+                self._copies = self._accepted = {}
             self._tls, self._directory = settings.tls, settings.proxy.tls_dir
-            self._stuck = {}
+            self._stuck, self.thumbprint, self._ask_at = {}, "", 0.0
             self._show(Wanted({}, ()))
             path = self._tls.certificates
-            if self._folder is None:  # without HTTPS, the operator may have deleted the copies
-                self._copies = self._accepted = {}
             self._folder = None if path is None else WatchedFolder(path, self._clock)
-            if self._folder is not None:
+            if self._tls.is_on:
                 forbid_core_dumps()
-                await self._follow_files(self._folder)
+                await self._follow_files()
+        self._noted.set()
+
+    def offer(self, automatic: Automatic) -> None:
+        """Serve these certificates, and answer challenges with this thumbprint, while ACME is enabled."""
+        self._offered = automatic
         self._noted.set()
 
     def reason_to_reload(self, worker: int) -> str:
@@ -263,12 +280,12 @@ class CertificateKeeper:
     async def run(self, wake: Callable[[], object]) -> None:
         """Follow files and HAProxy; call `wake` when HAProxy has to be reloaded."""
         while True:
-            while self._folder is None:
+            while not self._tls.is_on:
                 self._noted.clear()
                 await self._noted.wait()
             watcher = Watcher()
             with watcher.watching(self._note):
-                while self._folder is not None:
+                while self._tls.is_on:
                     self._noted.clear()
                     async with self._one_at_a_time:
                         await self._follow(watcher)
@@ -282,15 +299,17 @@ class CertificateKeeper:
         self._noted.set()
 
     async def _follow(self, watcher: Watcher) -> None:
-        if (folder := self._folder) is None:  # the settings have changed meanwhile
+        if not self._tls.is_on:  # the settings have changed meanwhile
             return
-        await folder.watch_by(watcher)
+        if (folder := self._folder) is not None:
+            await folder.watch_by(watcher)
         # An error may end without a change of a file, such as a full disk.
         is_due = self.time_of_day() >= self._target.review_at or any(each.error for each in self._target.files)
-        if await folder.has_changed() or (folder.due_at is None and is_due):
-            await self._follow_files(folder)
+        is_due |= self._offered is not self._followed
+        if (folder and await folder.has_changed()) or (is_due and (folder is None or folder.due_at is None)):
+            await self._follow_files()
         if self._clock() >= self._ask_at:
-            await self._follow_haproxy(folder)
+            await self._follow_haproxy()
 
     async def _wait(self) -> None:
         now, due_at = self._clock(), self._folder.due_at if self._folder else None
@@ -305,44 +324,62 @@ class CertificateKeeper:
 
     # --- from the folder to the copies -----------------------------------------------------------------------------
 
-    async def _follow_files(self, folder: WatchedFolder) -> None:
-        """Bring the copies in line with the files."""
+    async def _follow_files(self) -> None:
+        """Bring the copies in line with the files and the automatic certificates."""
+        offered = self._followed = self._offered
         try:
             if not self._copies:
                 self._copies = self._accepted = await asyncio.to_thread(read_copies, self._directory)
-            before, target = self._copies, await self._wanted(folder)
+            before, target = self._copies, await self._wanted(offered)
             changes = changes_of_copies(target.copies, self._copies)
             self._copies = await asyncio.to_thread(write_copies, self._directory, target.copies, changes)
+            self._changes = {**self._changes, **changes}
+            self._hidden |= hidden_changes(before, self._copies)
+            if changes:
+                self._ask_at = 0.0
+            if self._tls.acme:
+                await self._write_map(offered.thumbprint)
         except OSError as error:
             reason = f"HAProxy's copies in {self._directory} cannot be written: {error.strerror}"
-            self._show(self._with_error(folder, reason, self._copies, self._target.files))
+            self._show(self._with_error(reason, self._copies, self._target.files))
             return
-        self._changes = {**self._changes, **changes}
-        self._hidden |= hidden_changes(before, self._copies)
-        if changes:
-            self._ask_at = 0.0
         self._show(target)
 
-    async def _wanted(self, folder: WatchedFolder) -> Wanted:
-        """Return what HAProxy should have. A folder that cannot be read changes nothing."""
+    async def _write_map(self, thumbprint: str) -> None:
+        path = self._directory / ACME_MAP
+        self._written_thumbprint = await asyncio.to_thread(write_map, path, self._copies, thumbprint, _FILE_RIGHTS)
+        if self._written_thumbprint != self.thumbprint:
+            self._ask_at = 0.0
+
+    async def _wanted(self, offered: Automatic) -> Wanted:
+        """Return what HAProxy should have."""
+        accepted = of_operator(self._accepted) if self._tls.acme else self._accepted
+        files = await self._of_folder(self._folder, accepted) if self._folder else Wanted({}, ())
+        if not self._tls.acme:
+            return files
+        certificates = {name: self._unless_refused(each) for name, each in offered.certificates.items()}
+        return with_automatic(files, certificates, self._accepted, self.time_of_day())
+
+    async def _of_folder(self, folder: WatchedFolder, accepted: Copies) -> Wanted:
+        """Return what the files call for. A folder that cannot be read changes nothing."""
         now, default = self.time_of_day(), self._tls.default_certificate
         try:
             found = {file: self._unless_refused(result) for file, result in (await folder.read()).items()}
         except (OSError, FilesHang) as error:
-            return self._with_error(folder, f"the folder {unreadable(error)}", self._accepted, self._target.files)
-        if found:
-            return wanted(found, self._accepted, default, now)
-        return self._with_error(folder, NOTHING_FOUND, wanted({}, self._accepted, None, now).copies, ())
+            rows = [each for each in self._target.files if not name_in(each.file)]
+            return self._with_error(f"the folder {unreadable(error)}", accepted, rows)
+        if found or self._tls.acme:
+            return wanted(found, accepted, default, now)
+        return self._with_error(NOTHING_FOUND, wanted({}, accepted, None, now).copies, ())
 
-    def _with_error(
-        self, folder: WatchedFolder, error: str, copies: Copies, files: Sequence[CertificateFile]
-    ) -> Wanted:
+    def _with_error(self, error: str, copies: Copies, files: Sequence[CertificateFile]) -> Wanted:
         """Return an error of the whole folder, and what HAProxy serves meanwhile: these files, or its default copy."""
-        rows = [each for each in files if each.file != str(folder.path)]
+        folder = str(self._tls.certificates or self._directory)
+        rows = [each for each in files if each.file != folder]
         default = copies.get(DEFAULT_CERTIFICATE)
         if default and default.names != (PLACEHOLDER_NAME,) and not any(each.names for each in rows):
             rows.append(CertificateFile(str(self._directory / DEFAULT_CERTIFICATE), default.names, default.expires_at))
-        return Wanted(copies, (CertificateFile(str(folder.path), error=error), *rows))
+        return Wanted(copies, (CertificateFile(folder, error=error), *rows))
 
     def _unless_refused(self, found: FileResult) -> FileResult:
         """Return the reason if HAProxy has refused the certificate, or else what was found."""
@@ -354,10 +391,10 @@ class CertificateKeeper:
         """Update the status of the files, and log each new error once."""
         known = {(each.file, each.error) for each in self._target.files}
         self._target = target
-        self.files = tuple(self._served())
+        self._publish()
         for each in target.files:
             if each.error and (each.file, each.error) not in known:
-                concerned = target.files if each.file == str(self._tls.certificates) else (each,)
+                concerned = target.files if each.file == str(self._tls.certificates or self._directory) else (each,)
                 is_served = any(row.names for row in concerned)
                 log.error(
                     "site_certificate.rejected",
@@ -365,6 +402,12 @@ class CertificateKeeper:
                     error=each.error,
                     effect="HAProxy keeps the certificate that it has" if is_served else "HAProxy has none for it",
                 )
+
+    def _publish(self) -> None:
+        rows = tuple(self._served())
+        self.files = tuple(each for each in rows if not name_in(each.file))
+        self.automatic = {name: each for each in rows if (name := name_in(each.file))}
+        self.on_change()
 
     def _served(self) -> Iterator[CertificateFile]:
         """Yield the files, each with the certificate that HAProxy has for it."""
@@ -382,14 +425,14 @@ class CertificateKeeper:
 
     # --- from the copies to HAProxy --------------------------------------------------------------------------------
 
-    async def _follow_haproxy(self, folder: WatchedFolder) -> None:
+    async def _follow_haproxy(self) -> None:
         """Apply the copies to HAProxy. One that is down, or has no HTTPS yet, reads them when it starts."""
         worker, refusals = self._worker, dict[str, CertificateRefused]()
         try:
             loaded = await loaded_certificates(self._socket, self._directory)
             if DEFAULT_CERTIFICATE not in loaded:
-                self._accepted = self._copies
-                self.files = tuple(self._served())
+                self._accepted, self.thumbprint = self._copies, ""
+                self._publish()
                 return
             for path, change in changes_of_haproxy(self._copies, loaded, self._hidden).items():
                 try:
@@ -397,7 +440,10 @@ class CertificateKeeper:
                     await change_certificate(self._socket, self._directory, path, change, self._copies.get(path))
                 except CertificateRefused as error:
                     refusals[path] = error
+            if self._tls.acme:
+                await self._update_map(absent=refusals.keys() - loaded.keys())
         except ProxyError:  # it is asked again, and may refuse a certificate then
+            self.thumbprint = ""
             return
         self._stuck = {
             path: (loaded[path].expires_at if path in loaded else None, str(error)) for path, error in refusals.items()
@@ -405,7 +451,7 @@ class CertificateKeeper:
         self._note_taken()
         if self._note_invalid(refusals):
             self._stuck = {}
-            await self._follow_files(folder)
+            await self._follow_files()
             self._noted.set()
         elif worker != self._worker:  # another one has started, and is asked at once
             return
@@ -413,6 +459,13 @@ class CertificateKeeper:
             self._request_reload(refusals)
         else:
             self._ask_at, self._reloaded_for = self._clock() + ASK_EVERY_S, frozenset()
+
+    async def _update_map(self, absent: Container[str]) -> None:
+        """Follows the certificates, so that no client is redirected to HTTPS before its name has one."""
+        served = {path: each for path, each in self._copies.items() if path not in absent}
+        entries = map_entries(served, self._written_thumbprint)
+        has_map = await update_map(self._socket, self._directory / ACME_MAP, entries)
+        self.thumbprint = self._written_thumbprint if has_map else ""
 
     def _note_taken(self) -> None:
         """Note and log that HAProxy has all copies but those that it has refused."""
@@ -423,7 +476,7 @@ class CertificateKeeper:
         done = self._changes.keys() - stuck - {DEFAULT_CERTIFICATE}
         files = {file_of(path): self._changes[path] for path in sorted(done)}
         self._changes = {path: change for path, change in self._changes.items() if path in stuck}
-        self.files = tuple(self._served())
+        self._publish()
         if files:
             log.info(
                 "site_certificates.changed",

@@ -565,6 +565,7 @@ def render(*, settings: Path | None, members_file: str | None) -> int:
 @click.option("--http-port", metavar="PORT", type=_Integer(), help="Port for clients [default: 80]")
 @click.option("--role", metavar="ROLE", help="Role of the web nodes [default: backend]")
 @click.option("--node-port", metavar="PORT", type=_Integer(), help="Port of the web servers [default: 3000]")
+@_flag("--acme", "with_acme", help="Get certificates automatically; this accepts the CA's terms of service")
 @click.option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address, which keepalived moves between balancers")
 @click.option("--vip-interface", metavar="NAME", help="Interface for that address [default: the one in its network]")
 @_flag("--dry-run", help="Print the files that would be written")
@@ -577,6 +578,7 @@ def init(
     http_port: int | None,
     role: str | None,
     node_port: int | None,
+    with_acme: bool,
     vip: str | None,
     vip_interface: str | None,
     dry_run: bool,
@@ -591,7 +593,7 @@ def init(
 
     if vip is None and vip_interface is not None:
         raise click.UsageError("--vip-interface needs --vip")
-    choices = Choices(address, http_port, role, node_port)
+    choices = Choices(address, http_port, role, node_port, acme=with_acme)
     shared = None if vip is None else shared_address(vip, vip_interface)
     return (balancer.show if dry_run else balancer.init)(settings, choices, name, join, shared)
 
@@ -617,6 +619,29 @@ def handover(*, end: bool, settings: Path | None) -> int:
     from rosterd.cli import shared_address
 
     return shared_address.end_handover() if end else shared_address.hand_over(settings)
+
+
+@app.listed(SET_UP, "Copy the ACME account key to another balancer.", click.Group)
+def acme() -> None:
+    """Copy the ACME account key, which all balancers behind one address must share."""
+
+
+@acme.command("export-key", short_help="Print the account key.")
+@_settings
+def export_key(*, settings: Path | None) -> int:
+    """Print the account key. It is a secret: its holder can get certificates for this balancer's names."""
+    from rosterd.cli import acme_key
+
+    return acme_key.export_key(settings)
+
+
+@acme.command("import-key", short_help="Use the account key on standard input.")
+@_settings
+def import_key(*, settings: Path | None) -> int:
+    """Use the account key on standard input. A running daemon takes it within seconds."""
+    from rosterd.cli import acme_key
+
+    return acme_key.import_key(settings)
 
 
 @app.listed(SET_UP, "List or rotate the gossip keys.", click.Group)

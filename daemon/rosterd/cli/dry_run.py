@@ -26,7 +26,8 @@ from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.members import MAX_FILE_BYTES, records_in, records_of
 from rosterd.api.problems import OPEN_GOSSIP, SOON_S
 from rosterd.api.status import day_of, dry_run_answer
-from rosterd.certificates.admission import Admission
+from rosterd.certificates.admission import Admission, uncovered
+from rosterd.certificates.automatic import name_in
 from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers, file_of
 from rosterd.certificates.folder import NOTHING_FOUND
 from rosterd.certificates.keeper import loaded_certificates, read_copies
@@ -117,14 +118,14 @@ def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
     if not loaded.tls.is_on:
         return ()
     files, key = found.files, f"tls.certificates {loaded.tls.certificates}"
-    if not files:
+    if not files and not loaded.tls.acme:
         return (f"{key}: {NOTHING_FOUND}",)
     soon = time.time() + SOON_S
     expiring = ((each.file, each.expires_at) for each in files if each.expires_at is not None)
     names = frozenset(name.lower() for each in files for name in each.names)
     return (
         *(f"{key}/{file}: the certificate expires on {day_of(at)}" for file, at in expiring if at < soon),
-        *(f"services.hosts: no certificate has the name {host}" for host in _hosts(loaded) if not covers(names, host)),
+        *(warning for host in _hosts(loaded) if not covers(names, host) for warning in uncovered(host, loaded.acme)),
     )
 
 
@@ -140,7 +141,8 @@ async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mappin
         copies = read_copies(loaded.proxy.tls_dir)
     copies = (await Admission().survey(loaded.tls, copies)).copies
     changes = changes_of_haproxy(copies, running, ())
-    return {file_of(path): change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
+    files = {file_of(path): change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
+    return {file: change for file, change in files.items() if not (loaded.tls.acme and name_in(file))}
 
 
 def _hosts(loaded: Settings) -> Iterator[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
 from rosterd.errors import SetupRefused
@@ -19,7 +19,7 @@ MAX_PORT: Final = 65_535
 _ROLE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _ONE_BIND = re.compile(r"(?P<host>[^,]*):(?P<port>[0-9]+)")
 
-_HEADERS = {"proxy": "[proxy]\n", "services": '[[services]]\nname = "nodes"\n'}
+_HEADERS = {"proxy": "[proxy]\n", "acme": "[acme]\n", "tls": "[tls]\n", "services": '[[services]]\nname = "nodes"\n'}
 """What a file without the section gets."""
 
 Read = Callable[[str], str]
@@ -38,6 +38,7 @@ class Choices:
     node_port: int | None = None
     has_ipv6_alone: bool = False
     """True for a machine without IPv4: its HAProxy has to listen at `[::]`, since no host means every IPv4 address."""
+    acme: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,7 @@ def ask(given: Choices, loaded: Settings, addresses: Mapping[str, str], read: Re
             role = _answer(read, "Role of the web nodes", service.match.get("role", "backend"), _role)
         if node_port is None:
             node_port = _answer(read, "Port of their web servers", str(service.port), _port)
-    return Choices(address, http_port, role, node_port, given.has_ipv6_alone)
+    return replace(given, address=address, http_port=http_port, role=role, node_port=node_port)
 
 
 def address_of(text: str, addresses: Mapping[str, str]) -> str:
@@ -94,11 +95,15 @@ def assignments(choices: Choices, loaded: Settings) -> Iterator[Assignment]:
     """
     present = {"http_bind": loaded.proxy.http_bind, "stats_bind": loaded.proxy.stats_bind}
     wanted = {**present, "http_bind": _with_port(present["http_bind"], choices.http_port)}
+    if choices.acme and not loaded.acme.enabled:
+        yield Assignment("acme", "enabled", "true")
     if choices.has_ipv6_alone:
         wanted = {key: re.sub(r"(^|,)(?=:[0-9])", r"\1[::]", binds) for key, binds in wanted.items()}
     for key, binds in wanted.items():
         if binds != present[key]:
             yield Assignment("proxy", key, json.dumps(binds))
+    if choices.acme and choices.has_ipv6_alone and loaded.tls.bind.startswith(":"):
+        yield Assignment("tls", "bind", json.dumps(f"[::]{loaded.tls.bind}"))
     for service in loaded.services[:1]:
         if choices.role is not None and choices.role != service.match.get("role"):
             pairs = {**service.match, "role": choices.role}

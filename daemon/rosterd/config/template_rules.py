@@ -23,6 +23,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from rosterd.config.template import Template
 from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
+from rosterd.paths import ACME_MAP
 from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import lines_with_options
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
@@ -110,7 +111,7 @@ def broken_rules(
     found = [*_of_socket(full, proxy), *_of_services(full, empty, samples)]
     found += _of_weights(full, services)
     if tls.is_on and any(service.mode == "http" for service in services):
-        found += _of_certificates(trial.judged, proxy)
+        found += _of_certificates(trial.judged, proxy, tls)
     if proxy.keep_counters:
         found += _of_counters(trial.judged, proxy)
     sentences: dict[tuple[str, str], str] = {}
@@ -150,9 +151,12 @@ def _of_socket(text: _Text, proxy: ProxySettings) -> Iterator[BrokenRule]:
             yield BrokenRule("the runtime socket lacks `level admin`", remedy, line.number, line.text)
 
 
-def _of_certificates(text: str, proxy: ProxySettings) -> Iterator[BrokenRule]:
-    if str(proxy.tls_dir) not in text:
-        what = "tls.certificates is set, and no line serves HTTPS with them"
+def _of_certificates(text: str, proxy: ProxySettings, tls: TlsSettings) -> Iterator[BrokenRule]:
+    if tls.acme and not re.search(r"(?m)^\s*http-request return .*THUMBPRINT", text):
+        what = "acme.enabled is set, and no line answers the CA's challenges"
+        yield BrokenRule(what, 'write `{% include "rosterd:acme" %}` before the other rules of the frontend')
+    if str(proxy.tls_dir) not in text.replace(str(proxy.tls_dir / ACME_MAP), ""):
+        what = f"{'acme.enabled' if tls.acme else 'tls.certificates'} is set, and no line serves HTTPS with them"
         remedy = "write `bind {{ tls.bind }} ssl crt {{ tls.default_file }} crt {{ tls.folder }}` into the frontend"
         yield BrokenRule(what, remedy)
 

@@ -27,7 +27,7 @@ from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
 from rosterd.model.running import WAIT_SERVER_ID
-from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
+from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.parser import read_contents, without_sections
@@ -192,6 +192,7 @@ def _proxy_view(proxy: ProxySettings) -> ProxyView:
 
 def _tls_view(tls: TlsSettings, proxy: ProxySettings) -> TlsView:
     values = {key: getattr(tls, key) for key in type(tls).model_fields}
+    values |= {"acme": tls.acme, "acme_map": proxy.tls_dir / ACME_MAP}
     return TlsView(**values, folder=proxy.tls_dir / CERTIFICATES, default_file=proxy.tls_dir / DEFAULT_CERTIFICATE)
 
 

@@ -221,6 +221,7 @@ class BalancerState:
     is_cut: bool = False
     routes_digest: str = ""
     """Equal on balancers that give each declared route in use to the same service; empty if none can be declared."""
+    acme_thumbprint: str = ""
 
     def covers(self, service: str) -> bool:
         """Return whether `digests` is authoritative for this service, even if it has no entry."""

@@ -19,6 +19,7 @@ from typing import Any
 import structlog
 
 from rosterd import __version__
+from rosterd.certificates.acme.manager import AcmeManager
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.good_overrides import GoodOverrides
@@ -27,6 +28,7 @@ from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
+from rosterd.members.table import balancers_of
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes
@@ -151,6 +153,7 @@ class Reconciler:
             socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
         )
         self.certificates = CertificateKeeper(deps.runtime, clock, time.time)
+        self.acme = AcmeManager(self.certificates, lambda: balancers_of(membership.table, self.decider.own_address))
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.deployer = ConfigDeployer(
             installer=deps.installer,
@@ -179,6 +182,7 @@ class Reconciler:
         if outcome is None:
             self.deployer.cancel_reload()
             return
+        await self.acme.prepare(outcome.revision.settings)
         await self.certificates.prepare(outcome.revision.settings)
         goal = await self._commit(outcome, now)
         planned = await self._plan(goal, now)
@@ -290,6 +294,7 @@ class Reconciler:
         if (proven := goal.proven) is not None:
             self.decider.commit(proven)
             self.observer.note_desired(proven)
+            self.acme.want(proven.revision.services)
             self._deps.record(proven, now)
         return goal
 
@@ -553,6 +558,7 @@ class Reconciler:
     def reread(self) -> None:
         """Read settings and template again, even rejected ones: what they lacked may exist now."""
         self._must_reread = True
+        self.acme.retry()
         self.wake("file")
 
     def override_guard(self) -> None:
@@ -563,7 +569,12 @@ class Reconciler:
     def watchers(self) -> tuple[Callable[[], Coroutine[Any, Any, None]], ...]:
         """The tasks that wake the loop when one of its inputs changes. Each runs until it is cancelled."""
         wake = partial(self.wake, "file")
-        return partial(self._edits.run, wake), partial(self.certificates.run, wake), *self.weighting.watchers
+        return (
+            partial(self._edits.run, wake),
+            partial(self.certificates.run, wake),
+            self.acme.run,
+            *self.weighting.watchers,
+        )
 
     @property
     def is_alive(self) -> bool:
@@ -618,6 +629,7 @@ class Reconciler:
             unrouted=settings.proxy.unrouted,
             keeps_counters=settings.proxy.keep_counters,
             certificates=self.certificates.files,
+            acme=self.acme.schedule(),
             time_of_day=self.certificates.time_of_day(),
             check_interval_factors=decider.check_interval_factors,
             reloads=deployer.reloads,

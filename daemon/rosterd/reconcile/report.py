@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from rosterd.certificates.acme.schedule import Schedule
 from rosterd.certificates.changes import CertificateFile
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
@@ -88,6 +89,7 @@ class Report:
     reloads_failed: int
     last_reload: LastReload | None
     tls: TlsSettings = field(default_factory=TlsSettings)
+    acme: Schedule | None = None
     unrouted: Unrouted = None
     claims: Claims | None = None
     """What the declared services own; None if the settings allow none."""

@@ -54,6 +54,7 @@ def payload_of(state: BalancerState) -> bytes:
         "d": state.servers_digest,
         "a": round(state.serving_for_s, 1),
         **({"o": state.routes_digest} if state.routes_digest else {}),
+        **({"t": state.acme_thumbprint} if state.acme_thumbprint else {}),
     }
     room = MAX_PAYLOAD - len(_encoded(response | {"s": {}, "c": 0}))
     digests: dict[str, str] = {}
@@ -92,6 +93,7 @@ def state_in(payload: bytes) -> BalancerState:
         serving_for_s=_number(response, "a", MAX_AGE_S),
         is_cut=response.get("c") == 1,
         routes_digest=_word({"o": "", **response}, "o"),
+        acme_thumbprint=_word({"t": "", **response}, "t"),
     )
 
 

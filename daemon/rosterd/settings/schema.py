@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Annotated, Final, Self
 
-from pydantic import BaseModel, PrivateAttr, model_validator
+from pydantic import BaseModel, Field, PrivateAttr, WrapValidator, model_validator
 
 from rosterd.model import Endpoint
 from rosterd.services.blocks import Blocks, DeclaredService
@@ -21,6 +21,7 @@ from rosterd.services.spec import (
     CheckSettings,
     ServiceSettings,
 )
+from rosterd.settings.acme import AcmeSettings, tls_beside_acme
 from rosterd.settings.overrides import Overrides
 from rosterd.settings.sections import (
     AdminSettings,
@@ -39,7 +40,8 @@ class Settings(Section):
 
     serf: SerfSettings = SerfSettings()
     proxy: ProxySettings = ProxySettings()
-    tls: TlsSettings = TlsSettings()
+    acme: AcmeSettings = AcmeSettings()
+    tls: Annotated[TlsSettings, WrapValidator(tls_beside_acme)] = Field(TlsSettings(), validate_default=True)
     reload: ReloadSettings = ReloadSettings()
     policy: PolicySettings = PolicySettings()
     admin: AdminSettings = AdminSettings()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from pathlib import Path
-from typing import Annotated, Literal, Self
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import BeforeValidator, Field, SecretStr, ValidationInfo, field_validator, model_validator
 
@@ -92,7 +92,7 @@ class SerfSettings(Section):
             return key
         if key is not None:
             raise ValueError("auth_key and auth_key_file exclude each other: remove one")
-        return _read_secret(file)
+        return read_secret("auth_key_file", file)
 
     @field_validator("auth_key")
     @classmethod
@@ -102,15 +102,15 @@ class SerfSettings(Section):
         return key
 
 
-def _read_secret(path: Path) -> SecretStr:
+def read_secret(key: str, path: Path) -> SecretStr:
     try:
         secret = read_text(path).strip()
     except OSError as error:
-        raise ValueError(f"auth_key_file {path} cannot be read: {error.strerror}") from error
+        raise ValueError(f"{key} {path} cannot be read: {error.strerror}") from error
     except UnicodeDecodeError:
-        raise ValueError(f"auth_key_file {path} is not UTF-8: save it as UTF-8") from None  # hides the key
+        raise ValueError(f"{key} {path} is not UTF-8: save it as UTF-8") from None  # hides the key
     if not secret:
-        raise ValueError(f"auth_key_file {path} is empty")
+        raise ValueError(f"{key} {path} is empty")
     return SecretStr(secret)
 
 
@@ -446,6 +446,8 @@ class ReloadSettings(Section):
 class TlsSettings(Section):
     """HTTPS for the clients of HTTP services. Renewed, new and removed certificates need no reload."""
 
+    acme: ClassVar[bool] = False
+
     @field_validator(
         "certificates", "default_certificate", "hsts_max_age_s", "client_ca_file", "acme_challenge", mode="before"
     )
@@ -495,11 +497,11 @@ class TlsSettings(Section):
 
     @property
     def is_on(self) -> bool:
-        return self.certificates is not None
+        return self.acme or self.certificates is not None
 
     @model_validator(mode="after")
     def _ask_for_certificates(self) -> Self:
-        if self.model_fields_set and "certificates" not in self.model_fields_set:
+        if self.model_fields_set and "certificates" not in self.model_fields_set and not self.acme:
             raise ValueError("certificates is missing: it names the folder of PEM files, such as /etc/rosterd/tls")
         return self
 

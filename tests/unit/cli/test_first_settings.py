@@ -94,6 +94,15 @@ def test_machine_with_ipv6_only_listens_on_all_its_addresses() -> None:
     assert list(assignments(Choices(has_ipv6_alone=True), loaded)) == []
 
 
+@pytest.mark.parametrize(("has_ipv6_alone", "binds"), [(False, ":80,:443"), (True, "[::]:80,[::]:443")])
+def test_acme_turns_https_on(has_ipv6_alone, binds):
+    choices = Choices(has_ipv6_alone=has_ipv6_alone, acme=True)
+    written = tomllib.loads(with_choices(SHIPPED.read_text(encoding="utf-8"), choices))
+    written.pop("version", None)
+    loaded = Settings.model_validate(written)
+    assert (loaded.client_binds, list(assignments(choices, loaded))) == (binds, [])
+
+
 def test_choice_that_has_no_effect_on_the_settings_is_refused() -> None:
     """Another notation in the file or an environment variable may take precedence."""
     with pytest.raises(SetupRefused, match=r'x.toml: set http_bind of proxy to ":81" yourself'):

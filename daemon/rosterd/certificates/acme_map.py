@@ -1,0 +1,40 @@
+"""The file and HAProxy's memory of the map that `automatic` describes. The file changes first, as the copies do."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from rosterd.certificates.automatic import THUMBPRINT, map_commands, map_entries
+from rosterd.certificates.changes import Copies
+from rosterd.errors import ProxyGarbled
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.system.files import Rights, read_regular, replace_file
+
+_IN_FILE = re.compile(rf"(?m)^{THUMBPRINT} ([A-Za-z0-9_-]+)$")
+_IN_MEMORY = re.compile(r"(?m)^(?:0x)?[0-9a-f]+ (\S+) (\S+)$")
+
+
+def write_map(path: Path, copies: Copies, thumbprint: str, rights: Rights) -> str:
+    """Write the map, and return its thumbprint. Raises OSError.
+
+    Without a new thumbprint the old one stays, since other balancers rely on this one to answer their challenges.
+    """
+    old = read_regular(path).decode(errors="replace")
+    thumbprint = thumbprint or next(iter(_IN_FILE.findall(old)), "")
+    text = "".join(f"{key} {value}\n" for key, value in map_entries(copies, thumbprint).items())
+    if text != old:
+        replace_file(path, text.encode(), rights)
+    return thumbprint
+
+
+async def update_map(socket: HAProxySocket, path: Path, entries: Mapping[str, str]) -> bool:
+    """Give HAProxy's map these entries; False if its configuration has no such map. Raises `ProxyError`."""
+    reply = await socket.ask(f"show map {path}")
+    if reply.startswith("Unknown map"):
+        return False
+    commands = list(map_commands(str(path), dict(_IN_MEMORY.findall(reply)), entries))
+    for refusal in filter(str.strip, await socket.ask_batch(commands) if commands else ()):
+        raise ProxyGarbled(f"HAProxy has not changed {path}: {refusal.strip()}")
+    return True

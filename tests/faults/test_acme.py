@@ -1,0 +1,349 @@
+"""Automatic certificates from a real CA, pebble, which fails in the ways that a public one does."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import signal
+import socket
+import stat
+import threading
+import time
+from contextlib import closing, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from tests.faults.pebble import Pebble, problem
+from tests.support.authority import authority
+from tests.support.balancer import Balancer, replace, throughout
+from tests.support.handshake import certificate_shown
+
+PORT = 8443
+TOKEN = "T0ken-of_43_characters" + "x" * 21
+CHALLENGE = f"/.well-known/acme-challenge/{TOKEN}"
+A, B, C = "a.example.org", "b.example.org", "c.example.org"
+
+
+class Site(Balancer):
+    """A balancer whose service has these hosts, with certificates from `ca`."""
+
+    def __init__(self, directory: Path, ca: Pebble, *hosts: str, **service: object) -> None:
+        directory.mkdir()
+        super().__init__(directory, {"acme": ca.settings})
+        self.ca, self.store = ca, directory / "acme"
+        self.settings["tls"] = {"bind": f"{self.address}:{PORT}", "hsts_max_age_s": 60}
+        self.settings["services"] = [{"name": "nodes", "hosts": hosts, **service}]
+        self.write_settings()
+        ca.send_challenges_to(self)
+
+    def change(self, section: str, **keys: object) -> None:
+        (self.settings[section][0] if section == "services" else self.settings[section]).update(keys)
+        self.write_settings()
+
+    def row(self, name: str) -> dict:
+        rows = (self.daemon.status().get("acme") or {}).get("names", ())
+        return next((row for row in rows if row["name"] == name), {})
+
+    def wait_state(self, state: str, *names: str) -> None:
+        for name in names:
+            self.until(lambda name=name: self.row(name).get("state") == state, f"{name} to be {state}")
+
+    def shown(self, name: str) -> bytes:
+        return certificate_shown((self.address, PORT), name)
+
+    def get_secure(self, name: str) -> http.client.HTTPResponse:
+        """Send a request as a client that verifies the certificate."""
+        raw = socket.create_connection((self.address, PORT), 30)
+        with closing(http.client.HTTPConnection(name)) as connection:
+            connection.sock = self.ca.trust.wrap_socket(raw, server_hostname=name)
+            connection.request("GET", "/")
+            response = connection.getresponse()
+            response.read()
+            return response
+
+    def assert_no_bugs(self) -> None:
+        super().assert_no_bugs()
+        assert self.daemon.events("part.failed") == []
+        assert "PRIVATE KEY" not in self.daemon.log
+
+
+@pytest.fixture
+def ca(tmp_path):
+    with Pebble(tmp_path) as pebble:
+        yield pebble
+
+
+def test_each_name_stands_alone(tmp_path, ca):
+    ca.point_elsewhere(B)
+    (folder := tmp_path / "files").mkdir()
+    own = authority().issue("*.files.org")
+    (folder / "own.pem").write_bytes(own.bundle)
+    with Site(tmp_path / "site", ca, B, A, "www.files.org", "*.example.net", sticky="cookie") as site:
+        site.change("tls", certificates=str(folder))
+        site.start()
+        site.wait_served(site.add_web())
+        site.wait_state("valid", A)
+        site.wait_state("failed", B)
+        worker = site.known_worker
+        assert (site.row("www.files.org")["state"], site.row("*.example.net")["state"]) == ("file", "skipped")
+        assert ca.orders == 2
+
+        secure = site.get_secure(A)
+        assert (secure.status, secure.headers["strict-transport-security"]) == (200, "max-age=60")
+        assert secure.headers["set-cookie"].endswith("; Secure")
+        assert {site.get(host)[0] for host in (A, f"{A.upper()}.:80", "www.files.org")} == {301}
+        assert site.get("THUMBPRINT")[0] == 200
+        status, _, headers = site.get(B)
+        assert (status, "Secure" in headers["set-cookie"]) == (200, False)
+        assert site.shown(B) == own.der
+
+        failed, logged = site.row(B), site.daemon.only_event("acme.order_failed")
+        assert failed["reason"].startswith("connection: ")
+        assert (logged["name"], logged["error"], logged["next_attempt"]) == (
+            B,
+            failed["reason"],
+            failed["next_attempt_at"],
+        )
+        for command in ("status",), ("explain", f"https://{B}/"):
+            done = site.daemon.command(*command)
+            text = "".join(done.stdout.split())
+            assert all("".join(failed[key].split()) in text for key in ("name", "reason", "next_attempt_at")), done
+        assert site.daemon.command("check").returncode == site.daemon.command("plan").returncode == 0
+
+        ca.point_here(B)
+        site.daemon.process.send_signal(signal.SIGHUP)
+        site.change("services", hosts=[A, B, C])
+        site.wait_state("valid", B, C)
+        assert [(site.get_secure(name).status, site.get(name)[0]) for name in (B, C)] == [(200, 301)] * 2
+        assert site.known_worker == worker
+
+
+def test_no_member_gets_a_challenge(tmp_path, ca):
+    with Site(tmp_path / "site", ca, A) as site:
+        site.settings["acme"] = {**ca.settings, "enabled": False}
+        tls = site.settings.pop("tls")
+        site.write_settings()
+        site.start()
+        site.wait_served(site.add_web())
+        assert "x-backend-ip" in site.get(A, CHALLENGE)[2]
+
+        site.settings["tls"] = tls
+        site.change("acme", enabled=True)
+        site.wait_state("valid", A)
+        site.wait_converged()
+        thumbprint = site.daemon.status()["acme"]["thumbprint"]
+        assert site.daemon.end() == 0
+        for host in A, "unknown.example.org":
+            status, body, headers = site.get(host, f"{CHALLENGE}?query")
+            assert (status, body, headers["content-type"]) == (200, f"{TOKEN}.{thumbprint}", "text/plain")
+        for path in (
+            "/.well-known/acme-challenge/short",
+            f"{CHALLENGE}<script>",
+            f"{CHALLENGE}/",
+            f"/{CHALLENGE}",
+            f"/api/..{CHALLENGE}",
+            CHALLENGE.upper(),
+            f"/%2ewell-known/%61cme-challenge/{TOKEN}",
+            f"/%2Ewell-known//acme-challenge/{TOKEN}%zz",
+            f"/.well-known\\acme-challenge\\{TOKEN}",
+        ):
+            status, body, headers = site.get("unknown.example.org", path)
+            assert (status, TOKEN in body, "x-backend-ip" in headers) == (404, False, False), path
+        assert site.get("unknown.example.org", "/.well-known/security.txt")[0] == 200
+
+
+def test_nothing_is_ordered_twice(tmp_path, ca):
+    """The daemon is killed just before it can store the certificate; later, only the state directory is left."""
+    with Site(tmp_path / "site", ca, A) as site:
+
+        def kill_at_download(path, forward):
+            if path.startswith("/certZ/"):
+                ca.intercept = lambda _, forward: forward()
+                site.daemon.process.send_signal(signal.SIGKILL)
+            return forward()
+
+        site.agent.start()
+        ca.intercept = kill_at_download
+        site.daemon.start()
+        site.until(site.haproxy.config.exists, "the configuration file")
+        site.haproxy.start()
+        assert site.daemon.exit_code() == -signal.SIGKILL
+        site.daemon.start()
+        site.wait_state("valid", A)
+        first = site.shown(A)
+
+        assert site.daemon.end() == 0
+        site.haproxy.stop()
+        for path in (site.haproxy.config, *site.directory.glob("*.tls/*.*"), *site.directory.glob("*.tls/sites/*")):
+            path.unlink()
+        site.daemon.start()
+        site.until(site.haproxy.config.exists, "the configuration file")
+        assert site.daemon.end() == 0
+        site.haproxy.start()
+        assert (site.shown(A), site.get(A)[0]) == (first, 301)
+        site.daemon.start()
+        site.wait_state("valid", A)
+        assert ca.orders == 1
+        assert {stat.S_IMODE(each.stat().st_mode) for each in site.store.rglob("*") if each.is_file()} == {0o600}
+
+        assert site.daemon.end() == 0
+        replace(site.store / "ledger.json", '{"version": 2}')
+        site.daemon.start()
+        assert "format version 2" in site.daemon.wait_event("acme.suspended")["error"]
+        assert (site.shown(A), (site.store / "ledger.json").read_text()) == (first, '{"version": 2}')
+
+
+def test_a_failing_ca_is_left_alone(tmp_path, ca):
+    asked, released = threading.Event(), threading.Event()
+
+    def hang_then_limit(path, forward):
+        if path != "/order-plz":
+            return forward()
+        asked.set()
+        released.wait(60)
+        return problem(429, "rateLimited", "too many new orders", Retry_After="1800")
+
+    ca.intercept = hang_then_limit
+    with Site(tmp_path / "site", ca, A, B) as site:
+        site.start()
+        assert asked.wait(60)
+        site.wait_served(site.add_web())
+        assert site.daemon.end() == 0
+        site.daemon.start()
+        released.set()
+        site.wait_state("failed", A, B)
+        row, requests = site.row(B), len(ca.requests)
+        assert row["reason"] == "rateLimited: too many new orders"
+        assert datetime.fromisoformat(row["next_attempt_at"]).timestamp() == pytest.approx(time.time() + 1800, abs=120)
+
+        site.restart_daemon()
+        site.wait_state("failed", B)
+        site.daemon.process.send_signal(signal.SIGHUP)
+        throughout(lambda: len(ca.requests) == requests and site.row(B) == row, 1.5, "the CA's delay")
+        assert site.get(A)[0] == 200
+
+
+def test_two_balancers_share_one_key(tmp_path, ca):
+    with Site(tmp_path / "first", ca) as first, Site(tmp_path / "second", ca) as second:
+        for site in first, second:
+            site.start()
+        second.agent.command("join", first.agent.gossip)
+        ca.send_challenges_to(first, second)
+
+        def differences():
+            answer = first.daemon.get("/v1/balancers")
+            known = [row for row in answer["balancers"] if row["acme_thumbprint"]]
+            return [each["text"] for each in answer["differences"]] if len(known) == 2 else None
+
+        assert "ACME thumbprint" in first.until(differences, "the difference of the keys")[0]
+        key = first.daemon.command("acme", "export-key").stdout
+        assert second.daemon.command("acme", "import-key", stdin=key).returncode == 0
+        first.until(lambda: differences() == [], "equal keys")
+
+        for site in first, second:
+            site.change("services", hosts=[A, B, C])
+        for site in first, second:
+            site.wait_state("valid", A, B, C)
+            assert site.get_secure(A).status == 503
+        assert (ca.orders, first.shown(A) != second.shown(A)) == (6, True)
+
+
+def test_order_of_another_balancer_is_placed_again(tmp_path, ca):
+    """Let's Encrypt gives one account the same order twice, which pebble does only through the relay."""
+    placed = []
+
+    def repeat_order(path, forward):
+        response = forward()
+        if path == "/order-plz" and len(placed) < 2:
+            placed.append(response)
+            return 201, {**response[1], "Location": placed[0][1]["Location"]}, placed[0][2]
+        return response
+
+    ca.intercept = repeat_order
+    with Site(tmp_path / "site", ca, A) as site:
+        site.start()
+        site.wait_state("valid", A)
+        first = site.shown(A)
+        assert site.daemon.end() == 0
+        replace(site.store / "certificates" / f"{A}.pem", "damaged")
+        site.daemon.start()
+        site.daemon.wait_event("acme.order_collided", name=A)
+        site.until(lambda: site.shown(A) != first, "a certificate with the new key")
+        assert (ca.orders, site.get_secure(A).status) == (3, 503)
+
+
+def test_renewals_need_no_reload(tmp_path):
+    """The CA also requires an external account."""
+    hmac_key = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W"
+    binding = {"externalAccountBindingRequired": True, "externalAccountMACKeys": {"kid-1": hmac_key}}
+    with Pebble(tmp_path, certificateValidityPeriod=6, **binding) as ca, Site(tmp_path / "site", ca, A) as site:
+        site.start()
+        assert "eab_key_id" in site.daemon.wait_event("acme.ca_failed")["error"]
+        site.change("acme", eab_key_id="kid-1", eab_hmac_key=hmac_key, email="admin@example.org")
+        site.daemon.wait_event("site_certificates.changed")
+        worker, seen = site.known_worker, set()
+        site.until(lambda: seen.add(site.shown(A)) or len(seen) == 3, "two renewals")
+        assert (site.known_worker, site.daemon.events("acme.order_failed")) == (worker, [])
+        assert hmac_key not in site.daemon.log + json.dumps(site.daemon.status())
+
+
+def test_declared_name_is_renewed_by_the_advice_of_the_ca(tmp_path, ca):
+    """Debian 12's pebble has no renewal information, so the relay adds it."""
+    start = int(time.time()) + 86400
+    window = {key: datetime.fromtimestamp(at, UTC).isoformat() for key, at in (("start", start), ("end", start + 60))}
+
+    def advise(path, forward):
+        if path.startswith("/advice/"):
+            return 200, {"Content-Type": "application/json"}, json.dumps({"suggestedWindow": window}).encode()
+        status, headers, body = forward()
+        if path == "/dir":
+            body = json.dumps(json.loads(body) | {"renewalInfo": ca.settings["directory"][:-3] + "advice"}).encode()
+        return status, headers, body
+
+    def is_advised():
+        with suppress(KeyError):
+            return start <= datetime.fromisoformat(site.row(A)["next_attempt_at"]).timestamp() <= start + 60
+
+    ca.intercept = advise
+    with Site(tmp_path / "site", ca) as site:
+        site.settings["declared"] = [{"hosts": ["*.example.org"]}]
+        site.write_settings()
+        site.start()
+        site.add_web(role="shop", hosts=A)
+        site.until(is_advised, "a renewal in the CA's window")
+        site.wait_state("valid", A)
+        site.until(lambda: site.get_secure(A).status == 200, "the declared site")
+
+
+STANDALONE = """\
+global
+    description rosterd:{{ structure }}
+    stats socket {{ proxy.runtime_socket }} level admin expose-fd listeners
+defaults
+    mode http
+    timeout connect 5s
+    timeout client 30s
+    timeout server 30s
+frontend traffic
+    bind {{ proxy.http_bind }}
+    bind {{ tls.bind }} ssl crt {{ tls.default_file }} crt {{ tls.folder }}
+    default_backend nodes
+backend nodes
+{% for server in services[0].servers %}
+    server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} \
+weight {{ 0 if server.state.value == "drain" else server.weight }} {{ "disabled" if server.state.value == "maint" }}
+{% endfor %}
+"""
+
+
+def test_standalone_template_has_to_answer_challenges(tmp_path, ca):
+    with Site(tmp_path / "site", ca, A) as site:
+        site.edit_template(STANDALONE)
+        site.start()
+        remedy = '{% include "rosterd:acme" %}'
+        assert remedy in site.daemon.wait_event("config.candidate_rejected")["error"]
+        assert (site.row(A)["state"], ca.requests) == ("pending", [])
+        site.edit_template(STANDALONE.replace("    default_backend", f"{remedy}\n    default_backend"))
+        site.wait_state("valid", A)

@@ -1,0 +1,135 @@
+"""What is ordered when: the schedule and the ledger together, in virtual time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from ipaddress import ip_address
+
+import pytest
+
+from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, Failure, Ledger, Order, Scope
+from rosterd.certificates.acme.schedule import Advice, Issued, Schedule, State, Step, stagger_s, why_not_ordered
+from rosterd.certificates.changes import Certificate, CertificateFile
+from rosterd.model import Balancer, Balancers
+from rosterd.settings.acme import AcmeSettings
+
+DEFAULT = AcmeSettings(enabled=True)
+PRIVATE = AcmeSettings(enabled=True, directory="https://ca.internal/dir")
+NOW = 1_800_000_000.0
+A, B = "a.example.org", "b.example.org"
+
+
+def issued(name, at, days=90, advised=None, directory=DEFAULT.directory):
+    certificate = Certificate((name,), at, at + days * DAY_S, "", 0, b"")
+    return Issued(certificate, directory, at, Advice(advised, float("inf")))
+
+
+def schedule(*names, certificates=(), **changes):
+    by_name = {each.certificate.names[0]: each for each in certificates}
+    served = {name: CertificateFile("", (name,), each.certificate.expires_at) for name, each in by_name.items()}
+    return replace(Schedule(DEFAULT, NOW, dict.fromkeys(names, NOW), by_name, served=served), **changes)
+
+
+def orders_within(days, state, fails=lambda _: False):
+    """Follow the schedule with a CA that responds at once; yield time, step and name of each order."""
+    while (job := state.next_job()) and (now := max(job.due_at, state.now)) < NOW + days * DAY_S:
+        yield now, job.step, job.name
+        ledger, certificates = state.ledger.pruned(state.names, now).charged(now), state.issued
+        if fails(job.name):
+            ledger = ledger.failed(job.name, Failure("no", Scope.NAME), now, state.max_delay_s(job.name))
+        else:
+            ledger = ledger.issued(job.name, now, is_first=job.step is Step.ORDER)
+            certificates = {**certificates, job.name: issued(job.name, now)}
+        state = replace(state, now=now, ledger=ledger, issued=certificates)
+
+
+@pytest.mark.parametrize("name", ["localhost", "a.localhost", "a.test", "db.internal", "nas.local", "intranet"])
+def test_private_names_go_only_to_a_private_ca(name):
+    staging = AcmeSettings(enabled=True, directory="https://acme-staging-v02.api.letsencrypt.org/directory")
+    assert schedule(name).next_job() is schedule(name, settings=staging).next_job() is None
+    assert schedule(name).status_of(name).state is State.SKIPPED
+    assert schedule(name, settings=PRIVATE).next_job().name == name
+
+
+@pytest.mark.parametrize(
+    "name", ["*.example.org", "192.0.2.1", "a..org", "a-.org", f"{'a' * 64}.org", "a." * 100 + "org"]
+)
+def test_names_that_no_ca_is_asked_for(name):
+    assert why_not_ordered(name, DEFAULT)
+    assert why_not_ordered(name, PRIVATE)
+
+
+def test_file_covers_a_name_until_it_expires():
+    state = schedule(A, files=(CertificateFile("own.pem", ("*.Example.org",), NOW + 1),))
+    assert (state.next_job(), state.status_of(A).state) == (None, State.FILE)
+    assert replace(state, now=NOW + 1).next_job().name == A
+
+
+@pytest.mark.parametrize("obstacle", [{"answers_challenges": False}, {"error": "the disk is full"}])
+def test_nothing_is_ordered_that_cannot_succeed(obstacle):
+    assert schedule(A, **obstacle).next_job() is None
+    assert schedule(A, **obstacle).status_of(A).reason
+
+
+@pytest.mark.parametrize(("advised_day", "day"), [(None, 60), (30, 30), (65, 65), (200, 72), (-1, 0.25)], ids=str)
+def test_time_of_renewal(advised_day, day):
+    certificate = issued(A, NOW, advised=advised_day and NOW + advised_day * DAY_S)
+    assert schedule(A, certificates=[certificate]).next_job().due_at == pytest.approx(NOW + day * DAY_S, abs=1)
+
+
+def test_certificate_of_another_ca_is_replaced_at_once():
+    job = schedule(A, certificates=[issued(A, NOW, directory=PRIVATE.directory)]).next_job()
+    assert (job.step, job.due_at) == (Step.ORDER, NOW)
+
+
+@pytest.mark.parametrize("days", [90, 6])
+def test_failing_renewal_is_retried_and_overdue_before_it_expires(days):
+    state = schedule(A, certificates=[issued(A, NOW, days)])
+    assert len(list(orders_within(days, state, fails=lambda _: True))) >= 10
+    states = [replace(state, now=NOW + share * days * DAY_S).status_of(A).state for share in (0.8, 0.85, 2)]
+    assert states == [State.VALID, State.OVERDUE, State.OVERDUE]
+
+
+def test_failing_name_stays_below_the_limit_of_validations_and_holds_up_no_other():
+    orders = list(orders_within(30, schedule(A, B), fails=lambda name: name == A))
+    assert [at for at, _, name in orders if name == B] == [NOW]
+    assert sum(at < NOW + HOUR_S for at, _, name in orders if name == A) == 4
+    assert len(orders) < 70
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_endless_names_stay_within_the_budget_and_delay_no_renewal(fails):
+    old = [issued(f"old{number}.example.com", NOW - 60 * DAY_S + HOUR_S) for number in range(10)]
+    new = [f"new{number}.example{number % 2}.org" for number in range(100)]
+    state = schedule(*new, *(each.certificate.names[0] for each in old), certificates=old)
+    orders = list(orders_within(0.5, state, fails=lambda name: fails and name.startswith("new")))
+    times = [at for at, _, _ in orders]
+    assert all(later - earlier >= 3 * HOUR_S for earlier, later in zip(times, times[50:], strict=False))
+    assert [at for at, step, _ in orders if step is Step.RENEW] == [pytest.approx(NOW + HOUR_S, abs=1)] * 10
+    by_domain = Counter(name.partition(".")[2] for _, step, name in orders if step is Step.ORDER)
+    assert len(orders) > 50
+    assert fails or by_domain == {"example0.org": 40, "example1.org": 40}
+
+
+def test_open_orders_count_as_new_names():
+    ledger = Ledger().with_order(A, Order("", "", NOW, poll_at=NOW + 1))
+    state = schedule(A, B, ledger=ledger, settings=AcmeSettings(enabled=True, max_new_names=1))
+    assert (state.next_job().step, state.status_of(B).next_at) == (Step.CONTINUE, NOW + 7 * DAY_S)
+    assert "max_new_names" in state.status_of(B).reason
+
+
+@pytest.mark.parametrize(
+    ("scope", "own_s", "other_s"), [(Scope.NAME, DAY_S, -NOW), (Scope.UNKNOWN, DAY_S, HOUR_S), (Scope.CA, DAY_S, DAY_S)]
+)
+def test_retry_after_outlasts_a_retry_and_a_new_account(scope, own_s, other_s):
+    ledger = Ledger("ca", "first").failed(A, Failure("limit", scope, DAY_S), NOW, float("inf"))
+    for each in ledger, ledger.without_delays(), ledger.of_account("ca", "second"), ledger.pruned((), NOW + 1):
+        assert (each.allowed_at(A), each.allowed_at(B)) == (NOW + own_s, NOW + other_s)
+
+
+def test_balancers_take_turns():
+    all_ = [Balancer(f"b{number}", ip_address(f"10.0.0.{number}")) for number in range(1, 8)]
+    delays = [stagger_s(Balancers(this, tuple(each for each in all_ if each is not this))) for this in all_]
+    assert delays == [0, 5, 10, 15, 20, 20, 20]
+    assert schedule(A, stagger_s=5).next_job().due_at == NOW + 5

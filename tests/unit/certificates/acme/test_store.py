@@ -1,0 +1,82 @@
+"""The stored files and the account key."""
+
+from __future__ import annotations
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from rosterd.certificates.acme.account import account_key_in, check_files
+from rosterd.certificates.acme.client import retry_after_s
+from rosterd.certificates.acme.ledger import Backoff, Ledger, Order
+from rosterd.certificates.acme.schedule import Issued
+from rosterd.certificates.acme.store import Store
+from rosterd.certificates.pem import read_certificate
+from rosterd.errors import AcmeError, SettingsError
+from rosterd.settings.acme import AcmeSettings
+from tests.support.authority import authority
+
+NAME = "www.example.org"
+
+LEDGER_1 = """{"version": 1, "directory": "https://ca/dir", "account": "digest",
+"ca": {"failures": 1, "reason": "down", "own_until": 2.0, "asked_until": 3.0},
+"backoffs": {"a.org": {"failures": 4, "reason": "dns", "own_until": 5.0, "asked_until": 6.0}},
+"orders": {"b.org": {"url": "https://ca/1", "key": "KEY", "placed_at": 7.0, "poll_at": 8.0, "is_answered": true}},
+"ordered_at": [9.0], "first_issued_at": {"c.org": 10.0}}"""
+
+
+def test_format_1_opens_whole(tmp_path):
+    site = authority().issue(NAME)
+    (tmp_path / "acme/certificates").mkdir(parents=True)
+    (tmp_path / "acme/ledger.json").write_text(LEDGER_1)
+    heading = b'{"version": 1, "directory": "https://ca/dir", "obtained_at": 11.0}\n'
+    (tmp_path / f"acme/certificates/{NAME}.pem").write_bytes(heading + site.bundle)
+    orders = {"b.org": Order("https://ca/1", "KEY", 7, 8, is_answered=True)}
+    backoffs = {"a.org": Backoff(4, "dns", 5, 6)}
+    ledger = Ledger("https://ca/dir", "digest", Backoff(1, "down", 2, 3), backoffs, orders, (9,), {"c.org": 10})
+    store, issued = Store(tmp_path), Issued(read_certificate(site.bundle), "https://ca/dir", 11)
+    assert (store.ledger(), store.certificates()) == (ledger, {NAME: issued})
+    store.save_ledger(ledger)
+    store.save_certificate(NAME, issued)
+    assert (store.ledger(), store.certificates()) == (ledger, {NAME: issued})
+
+
+@pytest.mark.parametrize("content", ["", "[]", LEDGER_1[:200], LEDGER_1.replace("7.0", '"KEY"'), '{"version": 2}'])
+def test_unusable_ledger_is_reported_without_its_keys(tmp_path, content):
+    (tmp_path / "acme").mkdir()
+    (tmp_path / "acme/ledger.json").write_text(content)
+    with pytest.raises(AcmeError, match=r"ledger\.json") as raised:
+        Store(tmp_path).ledger()
+    assert "KEY" not in str(raised.value)
+
+
+def test_account_key_is_made_once_and_never_lost(tmp_path):
+    store, other = Store(tmp_path), account_key_in(authority().key_pem, "other")
+    first = store.account_key(None)
+    assert Store(tmp_path).account_key(None).thumbprint == first.thumbprint
+    assert store.replace_account_key(other).read_bytes() == first.pem
+    assert (store.replace_account_key(other), store.account_key(None).thumbprint) == (None, other.thumbprint)
+    store.key_file.write_text("damaged")
+    with pytest.raises(AcmeError):
+        store.account_key(None)
+    assert store.key_file.read_text() == "damaged"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_key_may_come_from_windows(encoding):
+    pem = authority().key_pem
+    assert account_key_in(pem.decode().replace("\n", "\r\n").encode(encoding), "key").pem == pem
+
+
+def test_each_unusable_file_of_the_settings_is_named(tmp_path):
+    weak = authority().issue(NAME, key=ec.generate_private_key(ec.SECP224R1()))
+    for content in b"", weak.pem[:100], weak.key_pem, weak.key_with_passphrase:
+        (file := tmp_path / "file").write_bytes(content)
+        with pytest.raises(SettingsError, match=r"(?s)acme\.account_key_file.*acme\.ca_file"):
+            check_files(AcmeSettings(enabled=True, account_key_file=file, ca_file=file))
+
+
+@pytest.mark.parametrize(
+    ("header", "delay_s"), [("120", 120), ("Thu, 01 Jan 1970 01:00:00 GMT", 3500), ("", 0), ("-1", 0), ("soon", 0)]
+)
+def test_retry_after(header, delay_s):
+    assert retry_after_s(header, now=100) == delay_s
