@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import MIN_LIFE_S, Rejected, Rollout
+from rosterd.config.rollout import MIN_LIFE_S, Applied, Rejected, Rollout
 from rosterd.settings import Settings
 from tests.support.loop import blueprint
 
@@ -46,6 +46,15 @@ def test_next_edit_stays_on_trial_when_the_one_before_it_is_withdrawn() -> None:
     assert after_lives(rollout, SHORT, SHORT) is BEFORE
     rollout.withdraw(BEFORE, "it crashes")
     assert (rollout.in_force(0), rollout.last_good, rollout.error) == (NEXT, BEFORE, "")
+
+
+def test_reverted_edit_that_fails_its_probation_leaves_nothing_on_trial() -> None:
+    rollout = edited()
+    rollout.propose(BEFORE)
+    assert after_lives(rollout, SHORT, SHORT) is BEFORE
+    rollout.withdraw(BEFORE, "it crashes")
+    assert isinstance(rollout.state, Applied)
+    assert (rollout.in_force(0), rollout.is_on_trial(BEFORE), rollout.error) == (BEFORE, False, "")
 
 
 def test_single_exit_after_an_edit_restores_nothing() -> None:
