@@ -517,8 +517,8 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
         )
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
-    names = frozenset(revision.table.by_name)
-    if why := asyncio.run(renderer.separated(revision, revision.variables(samples[1]), Loops(names))).obstacle:
+    loops = Loops(frozenset(revision.table.by_name), revision.variables(samples[1]).services)
+    if why := asyncio.run(renderer.separated(revision, revision.without_servers, loops)).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0

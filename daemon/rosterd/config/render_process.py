@@ -5,7 +5,7 @@ can interrupt. Templates therefore run in this process, which the kernel can end
 
 - Standard input is a socket to the parent. Requests come one after the other; each response has the output, or
   an error.
-- The kernel ends this process if a request takes more than `CPU_S` seconds of CPU time, or with many services a
+- The kernel ends this process if rendering takes more than `CPU_S` seconds of CPU time, or with many services a
   little more (time in which the process waits for a busy machine is not counted), and refuses memory beyond
   `MAX_MEMORY`. The process can write no file.
 - A request is pickled, because it comes from the parent. The response is not, because the parent must not trust
@@ -22,43 +22,51 @@ import pickle
 import resource
 import signal
 import socket
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TypeAlias
 
-from rosterd.config.render_child import CPU_S, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.server_loops import separated
+from rosterd.config.service_loops import rendered_reusing
 from rosterd.config.template import Template
-from rosterd.config.template_engine import rendered
 from rosterd.config.template_types import Loops, Variables
 from rosterd.errors import TemplateError
 
 MAX_MEMORY = 512 * 1024 * 1024
 
+_Caches: TypeAlias = defaultdict[str, dict[str, str]]
+"""A cache of `service_loops` for each kind of text, so that the texts of a trial do not evict each other."""
+
 
 def serve(parent: socket.socket) -> None:
     """Answer requests until the parent closes its end of the socket."""
     last = None
+    caches: _Caches = defaultdict(dict)
     while head := parent.recv(LENGTH.size, socket.MSG_WAITALL):
         pickled = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
-        signal.setitimer(signal.ITIMER_PROF, CPU_S)
         request = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
         if last and len(request) == 1:  # the last request again, with other changed servers
             request = (*last[:-1], Loops(last[-1].nonempty, *request))
-        last = request if request[-1] and request[-1].changed is not None else None
-        kind, texts = _response(*request)
+        last = request if request[-1] else None
+        kind, texts = _response(caches, *request)
         signal.setitimer(signal.ITIMER_PROF, 0)
         parent.sendall(kind + LENGTH.pack(len(texts)) + b"".join(LENGTH.pack(len(text)) + text for text in texts))
 
 
 def _response(
-    template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None
+    caches: _Caches, template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None
 ) -> tuple[bytes, list[bytes]]:
     signal.setitimer(signal.ITIMER_PROF, max_cpu_s(variables))
     try:
         if loops is None:
-            texts = [rendered(template, each, max_text) for each in variables]
+            texts = [
+                rendered_reusing(template, each, max_text, caches[f"text {number} of {len(variables)}"])
+                for number, each in enumerate(variables)
+            ]
         else:
-            texts = list(separated(template, variables[0], loops, max_text))
+            texts = list(separated(template, variables[0], loops, max_text, caches["frame"]))
         return TEXTS, [text.encode("utf-8", "surrogateescape") for text in texts]
     except TemplateError as error:
         return MISTAKE, [str(error).encode("utf-8", "replace")]

@@ -11,10 +11,9 @@ from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
 from rosterd.config.template_variables import (
-    SAMPLES,
     Trial,
     finished,
-    in_each_service,
+    related,
     routes,
     service_view,
     structure_digest,
@@ -25,12 +24,12 @@ from rosterd.config.template_variables import (
 )
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN, Table, balancers_of
-from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ParsedConfig
+from rosterd.model import Address, Backend, Balancers, Desired, Endpoint
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.proxy.config_text.parser import frame_digest, read_contents, section_names, with_factors
+from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.keys import Duty
 from rosterd.services.table import ServiceTable, Source
@@ -39,6 +38,8 @@ from rosterd.settings.schema import effective_service
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
+
+_PARSER = ConfigParser()
 
 
 def is_of_revision(structure: str, other: str) -> bool:
@@ -106,8 +107,7 @@ class ConfigRevision:
         """
         trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.trial_services
         structure = structure_digest(template, trial)
-        empty = read_contents(trial.empty, _names(in_each_service(services, ())))
-        sampled = read_contents(trial.sampled, _names(in_each_service(services, SAMPLES)))
+        empty, sampled = trial.empty_sections, trial.sampled_sections
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
         tried = cls(
@@ -116,10 +116,10 @@ class ConfigRevision:
             structure,
             binds=frozenset(settings.binds()),
             broken_rules=(*broken, *ignored_settings(template, settings, Duty.MUST)),
-            section_names=section_names(empty),
+            section_names=frozenset(each.head.name for each in empty) - {""},
             may_name_balancers=template.may_name_balancers,
             findings=_Findings(
-                _template_servers(services, empty, sampled),
+                _template_servers(services, (*empty, *sampled)),
                 _tracked_services(services, sampled),
                 _check_requests(services, sampled),
                 settings.samples,
@@ -152,7 +152,7 @@ class ConfigRevision:
             services=services,
             without_servers=replace(
                 self.without_servers,
-                services=tuple(known[name][1] for name in table.by_name),
+                services=related([known[name][1] for name in table.by_name]),
                 routes=routes(services),
                 wildcard_labels=wildcard_labels((*services, *self.settings.declared)),
             ),
@@ -206,7 +206,7 @@ class ConfigRevision:
         servers, which the sample servers do not reveal.
         """
         config = self.with_comments(finished(config, self.without_servers.proxy), backends)
-        contents = read_contents(config, _names(backends))
+        contents = _PARSER.contents(config, _names(backends))
         structure = f"{self.structure}{JOINT}{frame_digest(contents)}"
         # The config is rendered once: the revision's digest in it is replaced by the complete structure.
         config = config.replace(self.structure, structure)
@@ -238,8 +238,9 @@ def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int |
     return found
 
 
-def _check_requests(services: Iterable[ServiceSettings], sampled: ParsedConfig) -> Mapping[str, str]:
-    found = {name: proxy.check_request for name, proxy in sampled.proxies.items() if proxy.check_request}
+def _check_requests(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> Mapping[str, str]:
+    proxies = {each.head.name: each.proxy for each in sampled if each.head.has_servers}
+    found = {name: proxy.check_request for name, proxy in proxies.items() if proxy.check_request}
     elsewhere = (each for each in services if each.check.port)
     return {
         **found,
@@ -254,21 +255,21 @@ def _declared_checks(services: Iterable[ServiceSettings]) -> Iterator[tuple[str,
             yield each.name, f"{check.method} {check.path}{f' on port {check.port}' if check.port else ''}"
 
 
-def _template_servers(services: Iterable[ServiceSettings], *parsed: ParsedConfig) -> TemplateServers:
+def _template_servers(services: Iterable[ServiceSettings], sections: Iterable[ParsedSection]) -> TemplateServers:
     """Return the servers that the text has without members, or beside the sample servers: no member is behind them."""
     found: dict[str, dict[str, int | None]] = {service.name: {} for service in services}
-    for contents in parsed:
-        for (service, name), number in contents.template_servers.items():
-            found[service].setdefault(name, number)
+    for section in sections:
+        for (service, name), number in section.static.items():
+            found.get(service, {}).setdefault(name, number)
     return found
 
 
-def _tracked_services(services: Iterable[ServiceSettings], sampled: ParsedConfig) -> Mapping[str, str]:
+def _tracked_services(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> Mapping[str, str]:
     """Return the services in which a member's server tracks the same member's server in another service."""
     names = {service.name for service in services}
     found: dict[str, str] = {}
-    for (service, name), options in sampled.options.items():
-        for word, value in pairwise(options):
+    for (service, name), options in (item for each in sampled for item in each.options.items()):
+        for word, value in pairwise(options) if "track" in options and service in names else ():
             tracked, _, server = value.partition("/")
             if word == "track" and server == name and tracked != service:
                 found[service] = tracked

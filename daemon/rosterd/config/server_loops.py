@@ -19,21 +19,14 @@ from typing import Any, Final, NoReturn
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
 
+from rosterd.config.service_loops import Rendering, Reusing
 from rosterd.config.template import Template
-from rosterd.config.template_engine import Sandbox, generated, place_of
+from rosterd.config.template_analysis import Trees, outer_loops, reads_position, state_in
+from rosterd.config.template_engine import place_of
 from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
 from rosterd.model import Server
 
-_STATEFUL: Final = frozenset({"namespace", "cycler", "joiner"})
-_MUTATORS: Final = frozenset(
-    {"append", "extend", "insert", "pop", "popitem", "remove", "clear", "reverse", "sort", "update", "setdefault"}
-    | {"changed"}
-)
-_LAZY: Final = frozenset(
-    {"map", "select", "reject", "selectattr", "rejectattr", "unique", "batch", "slice", "items", "reverse"}
-)
-"""Filters that return an iterator, which is state if it is kept in a variable."""
 _SCANS: Final = frozenset({"map", "select", "reject", "selectattr", "rejectattr", "unique", "sort", "list"})
 
 
@@ -41,13 +34,14 @@ class _Inseparable(Exception):
     pass
 
 
-def separated(template: Template, variables: Variables, loops: Loops, max_text: int) -> Separated:
-    """Return the frame and the lines of all servers in `variables`, or only the lines of `loops.changed`."""
-    run = _run_for(_Same(variables), loops.nonempty)
-    run.begin(variables.services if loops.changed is None else loops.changed)
+def separated(
+    template: Template, variables: Variables, loops: Loops, max_text: int, known: dict[str, str] | None = None
+) -> Separated:
+    """Return the frame, or the lines of `loops.changed`. `known` is the cache of a series of frames."""
+    run, text, is_frame = _run_for(_Same(variables), loops.nonempty), "", loops.changed is None
+    run.begin(loops.changed, Rendering(run.variables, known if is_frame else None))
     try:
-        for piece in generated(template, run.variables, max_text, _Separating):
-            run.pieces.append(piece)
+        text = run.rendering.text(template, max_text, _Separating)
     except (_Inseparable, TemplateError) as error:
         if run.obstacle == str(error):
             run.obstacle = f"{place_of(template, error.__traceback__)}: {error}"
@@ -55,7 +49,9 @@ def separated(template: Template, variables: Variables, loops: Loops, max_text: 
     lines = [line for name in run.wanted for line in run.lines.get(name, ())]
     if len(lines) != sum(map(len, run.wanted.values())):
         run.obstacle = run.obstacle or "a service's servers are not written by a loop of their own"
-    return Separated(run.obstacle, "".join(run.pieces) if loops.changed is None else "", "".join(lines))
+    if run.obstacle and known:
+        known.clear()  # an iteration may have swallowed the obstacle
+    return Separated(run.obstacle, text if is_frame else "", "".join(lines))
 
 
 @dataclass(frozen=True, eq=False)
@@ -77,10 +73,7 @@ def _run_for(same: _Same, nonempty: frozenset[str]) -> _Run:
 
 
 class _Run:
-    """Variables with stand-ins, and the output so far.
-
-    Jinja yields each piece before it goes on, so a loop knows which pieces are its own.
-    """
+    """Variables with stand-ins, and the server lines so far."""
 
     def __init__(self, variables: Variables, nonempty: Container[str]) -> None:
         services = (
@@ -88,12 +81,12 @@ class _Run:
             for each in variables.services
         )
         self.variables = replace(variables, services=tuple(services))
-        self.begin(())
+        self.begin(None, Rendering(self.variables, None))
 
-    def begin(self, wanted: Iterable[ServiceView]) -> None:
-        """Start a rendering that skips all other services."""
-        self.wanted = {each.name: each.servers for each in wanted}
-        self.pieces: list[str] = []
+    def begin(self, wanted: Iterable[ServiceView] | None, rendering: Rendering) -> None:
+        """Start a rendering of the frame, or of the lines of some services, which skips all others."""
+        self.is_frame, self.rendering = wanted is None, rendering
+        self.wanted = {each.name: each.servers for each in wanted or ()}
         self.lines: dict[str, list[str]] = {}
         self.is_in_loop, self.obstacle = False, ""
 
@@ -104,15 +97,16 @@ class _Run:
     def loop(self, service: str) -> Iterator[Server]:
         if self.is_in_loop or service in self.lines:
             self.refuse(f"there are several loops over the servers of {service}")
-        self.is_in_loop, self.lines[service], begin = True, [], len(self.pieces)
+        pieces = self.rendering.pieces
+        self.is_in_loop, self.lines[service], begin = True, [], len(pieces)
         for server in self.wanted.get(service, ()):
             yield server
-            line = "".join(self.pieces[begin:])
-            del self.pieces[begin:]
+            line = "".join(pieces[begin:])
+            del pieces[begin:]
             if line.split(None, 2)[:2] != ["server", server.name] or line.find("\n") != len(line) - 1:
                 self.refuse("the loop over service.servers does not write exactly one `server` line for each")
             self.lines[service].append(line)
-        self.pieces.append(f"server {PLACEHOLDER} {service}\n")
+        pieces.append(f"server {PLACEHOLDER} {service} #{self.rendering.key}\n")
         self.is_in_loop = False
 
 
@@ -124,6 +118,10 @@ class _Servers:
 
     def __bool__(self) -> bool:
         return self._has_any
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """For the key of a cached iteration: the frame depends on nothing else of the servers."""
+        return bool, (self._has_any,)
 
     def _refuse(self, *_: object) -> NoReturn:
         self._run.refuse("service.servers is used by a filter, an index, or a loop that reads `loop`")
@@ -143,27 +141,36 @@ def _wanted(value: Any) -> object:  # noqa: ANN401  whatever a template loops ov
         return value
     stand_in: Any = value[0].servers
     run: _Run = stand_in._run  # noqa: SLF001
-    if run.is_in_loop:  # a server line that reads the other services
+    if run.is_frame:
         return value
     return [each for each in value if type(each) is not ServiceView or each.name in run.wanted]
 
 
-class _Separating(Sandbox):
+class _Separating(Reusing):
     """Compiles each file so that its loops pass through `_each` and `_wanted`."""
 
+    def prepare(self, trees: Trees) -> None:
+        self._states = {name: next(state_in(tree), "") for name, tree in trees.items()}
+        for loop in list(outer_loops(trees)):
+            loop.iter = self.filtered(loop.iter, _wanted)
+        super().prepare(trees)
+        for tree in trees.values():
+            for node in list(tree.find_all(nodes.Filter)):
+                self._memoize(node)
+            for loop in list(tree.find_all(nodes.For)):
+                if loop.test is None and not reads_position(loop):
+                    self._separate(loop)
+
     def compile(self, tree: nodes.Template, name: str | None, label: str) -> CodeType:  # type: ignore[override]
-        self.filters.update(rosterd_each=_each, rosterd_wanted=_wanted)
-        _refuse_state(tree, tree, label, in_loop=False)
-        for node in list(tree.find_all(nodes.Filter)):
-            self._memoize(node)
-        for loop in list(_uncaptured_loops(tree)):
-            if not (loop.else_ or _reads_position(loop)):
-                loop.iter = _filtered(loop.iter, "rosterd_wanted")
-        for loop in list(tree.find_all(nodes.For)):
-            if loop.test is None and not _reads_position(loop):
-                loop.iter = _filtered(loop.iter, "rosterd_each")
-        tree.set_lineno(1).set_environment(self)
+        if state := self._states[name or ""]:
+            raise _Inseparable(f"{label}:{state}")
         return super().compile(tree, name, label)
+
+    def _separate(self, loop: nodes.For) -> None:
+        if loop.else_:  # in the frame, the loop has no iteration although there are servers
+            lacks_servers = self.filtered(loop.iter, lambda value: not (isinstance(value, _Servers) and value))
+            loop.else_ = [nodes.If(lacks_servers, loop.else_, [], [], lineno=loop.lineno, environment=self)]
+        loop.iter = self.filtered(loop.iter, _each)
 
     def _memoize(self, node: nodes.Filter) -> None:
         """Let a filter such as `services | selectattr("mode", "eq", "http")` keep its result for the same input.
@@ -185,40 +192,3 @@ class _Separating(Sandbox):
 
         node.name = f"rosterd_memoized_{len(self.filters)}"
         self.filters[node.name] = memoized
-
-
-def _uncaptured_loops(node: nodes.Node) -> Iterator[nodes.For]:
-    """Yield the loops that write straight to the output. What others write may end up in a server line."""
-    for child in node.iter_child_nodes():
-        if isinstance(child, nodes.For):
-            yield child
-        if isinstance(child, nodes.For | nodes.If | nodes.With):
-            yield from _uncaptured_loops(child)
-
-
-def _reads_position(loop: nodes.For) -> bool:
-    def reads(node: nodes.Node) -> bool:
-        if isinstance(node, nodes.Name):
-            return node.name == "loop"
-        # The body of an inner loop has a `loop` of its own.
-        return any(map(reads, node.iter_child_nodes(exclude=("body",) if isinstance(node, nodes.For) else None)))
-
-    return loop.recursive or any(map(reads, loop.body))
-
-
-def _filtered(value: nodes.Node, name: str) -> nodes.Filter:
-    return nodes.Filter(value, name, [], [], None, None)
-
-
-def _refuse_state(node: nodes.Node, parent: nodes.Node, label: str, *, in_loop: bool) -> None:
-    match node:
-        case nodes.Name(name=name) if name in _STATEFUL or (name == "loop" and not in_loop):
-            raise _Inseparable(f"{label}:{node.lineno} uses `{name}`")
-        case nodes.Getattr(attr=name) if name in _MUTATORS:
-            raise _Inseparable(f"{label}:{node.lineno} uses `{name}`")
-        case nodes.Filter(name=name) if name in _LAZY and not isinstance(parent, nodes.For | nodes.Filter):
-            raise _Inseparable(f"{label}:{node.lineno} keeps the result of `{name}` without `| list`")
-    for child in node.iter_child_nodes():
-        # A block or an included file can read the `loop` of a loop that does not mention it.
-        is_inside = any(child is each for each in node.body) if isinstance(node, nodes.For) else False
-        _refuse_state(child, node, label, in_loop=is_inside or (in_loop and not isinstance(node, nodes.Block)))

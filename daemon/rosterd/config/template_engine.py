@@ -61,6 +61,9 @@ class Sandbox(SandboxedEnvironment):
                 pass
         return super().getattr(obj, attribute)
 
+    def prepare(self, trees: Mapping[str, nodes.Template]) -> None:
+        """Let a subclass change the syntax trees of all files before they are compiled."""
+
 
 def included_names(source: str, label: str) -> tuple[str, ...]:
     """Return the names of the files that a source includes; none if it has a mistake, which `compiled` reports."""
@@ -155,6 +158,8 @@ def _compiled(template: Template, _uncompared: object, kind: type[Sandbox]) -> C
     # Earlier releases accepted such lines in a template that extends a file of the user's; `rosterd check` warns.
     if SHIPPED in files and (ignored := list(_ignored(files))):
         raise TemplateError("\n".join(ignored))
+    with _syntax_errors(template.label):
+        environment.prepare({name: file.tree for name, file in files.items()})
     for name, file in files.items():  # a mistake in a file is also found if no condition includes it yet
         with _syntax_errors(file.label):
             code = environment.compile(file.tree, name or None, file.label)

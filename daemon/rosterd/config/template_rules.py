@@ -16,16 +16,20 @@ Pure. The template is rendered without servers and with samples of every kind, a
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
+from itertools import compress, repeat
+from typing import NamedTuple
 
 from rosterd.config.template import Template
 from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
 from rosterd.paths import ACME_MAP
 from rosterd.proxy.config_text.diagnostics import template_line
-from rosterd.proxy.config_text.parser import lines_with_options
+from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
+from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
 
 MAX_RULES_SHOWN = 10
@@ -88,14 +92,13 @@ class _Line:
 class _Text:
     """The lines of a text to which the rules apply."""
 
-    sections: set[str] = field(default_factory=set)
-    servers: dict[str, list[_Line]] = field(default_factory=dict)
+    servers: list[_Line] = field(default_factory=list)
     sockets: list[_Line] = field(default_factory=list)
 
 
 def rule_samples(services: Iterable[ServiceSettings]) -> tuple[Backend, ...]:
     """Return the sample servers of each service, with which the text for the rules is rendered."""
-    return tuple(Backend(name, servers) for name, servers in _samples_of(services).items())
+    return tuple(Backend(each.name, tuple(_samples(each.name))) for each in services)
 
 
 def broken_rules(
@@ -106,10 +109,9 @@ def broken_rules(
     tls: TlsSettings = WITHOUT_TLS,
 ) -> tuple[str, ...]:
     services = tuple(services)
-    samples = _samples_of(services)
-    empty, full = _read(trial.probed), _read(trial.judged)
-    found = [*_of_socket(full, proxy), *_of_services(full, empty, samples)]
-    found += _of_weights(full, services)
+    sections = list(sections_of(trial.judged))
+    found = [*_of_socket(_read(each for each in sections if each[1].written.head.keyword == "global"), proxy)]
+    found += _of_services(services, sections, trial.empty_sections)
     if tls.is_on and any(service.mode == "http" for service in services):
         found += _of_certificates(trial.judged, proxy, tls)
     if proxy.keep_counters:
@@ -129,13 +131,10 @@ def _trailing_whitespace(template: Template) -> Iterator[str]:
             yield f"{label}:{line}: spaces after a tag add a line break to the output: remove trailing whitespace"
 
 
-def _samples_of(services: Iterable[ServiceSettings]) -> Mapping[str, tuple[Server, ...]]:
-    return {service.name: tuple(_samples(number)) for number, service in enumerate(services)}
-
-
-def _samples(service: int) -> Iterator[Server]:
+def _samples(service: str) -> Iterator[Server]:
+    """Yield servers that differ from those of other services, and stay the same when these come and go."""
     for number, (kind, address, weight, state) in enumerate(_KINDS, 1):
-        yield Server(f"sample-{service}-{kind}", 1000 * (service + 1) + number, address, 20000 + number, weight, state)
+        yield Server(f"sample-{service}-{kind}", 1000 + number, address, 20000 + number, weight, state)
 
 
 # --- the rules --------------------------------------------------------------------------------------------------
@@ -161,15 +160,6 @@ def _of_certificates(text: str, proxy: ProxySettings, tls: TlsSettings) -> Itera
         yield BrokenRule(what, remedy)
 
 
-def _of_weights(text: _Text, services: Iterable[ServiceSettings]) -> Iterator[BrokenRule]:
-    for service in services:
-        for line in text.servers.get(service.name, ()) if service.has_own_weights else ():
-            if "agent-check" in line.words:
-                key = "prefer" if service.prefer else "slow_start_s" if service.slow_start_s else "error_limit"
-                what = f"service {service.name} has `{key}` in the settings, and its servers have an agent check"
-                yield BrokenRule(what, "leave one of the two out: each sets the weights", line.number, line.text)
-
-
 def _of_counters(text: str, proxy: ProxySettings) -> Iterator[BrokenRule]:
     if str(proxy.counters_file) not in text:
         what = "proxy.keep_counters is set, and section global does not name the file with the counters"
@@ -178,18 +168,66 @@ def _of_counters(text: str, proxy: ProxySettings) -> Iterator[BrokenRule]:
         )
 
 
-def _of_services(text: _Text, empty: _Text, samples: Mapping[str, tuple[Server, ...]]) -> Iterator[BrokenRule]:
-    for service, servers in samples.items():
-        if service not in text.sections:
-            remedy = "write `backend {{ service.name }}`, or `listen` for mode tcp"
-            yield BrokenRule(f"service {service} has no section", remedy)
-            continue
-        lines = text.servers.get(service, [])
-        yield from _of_names(servers, lines, {line.name for line in empty.servers.get(service, ())})
-        for server in servers:
-            for line in lines:
-                if line.name == server.name:
-                    yield from _of_line(line, server)
+class _Service(NamedTuple):
+    """All that the rules for a service look at, but the numbers of its lines.
+
+    `static` are the names of its servers in the text without members. `weighted_by` is the key by which rosterd sets
+    their weights, if it does.
+    """
+
+    name: str
+    sections: tuple[Section, ...]
+    static: frozenset[str]
+    weighted_by: str
+
+
+def _of_services(
+    services: Sequence[ServiceSettings], sections: Iterable[tuple[int, Section]], empty: Iterable[ParsedSection]
+) -> Iterator[BrokenRule]:
+    numbered: defaultdict[str, list[tuple[int, Section]]] = defaultdict(list)
+    for number, section in sections:
+        if section.written.head.has_servers:
+            numbered[section.written.head.name].append((number, section))
+    static: defaultdict[str, set[str]] = defaultdict(set)
+    for service, name in (key for each in empty for key in each.static):
+        static[service].add(name)
+    subjects = [
+        _Service(
+            each.name, tuple(own for _, own in numbered[each.name]), frozenset(static[each.name]), _weighted_by(each)
+        )
+        for each in services
+    ]
+    for subject in compress(subjects, list(_BREAKS_RULES.results(subjects))):
+        yield from _of_service(subject, (number for number, _ in numbered[subject.name]))
+
+
+def _weighted_by(service: ServiceSettings) -> str:
+    if not service.has_own_weights:
+        return ""
+    return "prefer" if service.prefer else "slow_start_s" if service.slow_start_s else "error_limit"
+
+
+def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[BrokenRule]:
+    if not service.sections:
+        remedy = "write `backend {{ service.name }}`, or `listen` for mode tcp"
+        yield BrokenRule(f"service {service.name} has no section", remedy)
+        return
+    lines = _read(zip(first_lines, service.sections, strict=False)).servers
+    servers = tuple(_samples(service.name))
+    yield from _of_names(servers, lines, service.static)
+    for server in servers:
+        for line in lines:
+            if line.name == server.name:
+                yield from _of_line(line, server)
+    for line in lines if service.weighted_by else ():
+        if "agent-check" in line.words:
+            has = f"service {service.name} has `{service.weighted_by}` in the settings"
+            remedy = "leave one of the two out: each sets the weights"
+            yield BrokenRule(f"{has}, and its servers have an agent check", remedy, line.number, line.text)
+
+
+_BREAKS_RULES = Recent[_Service, bool](lambda service: any(_of_service(service, repeat(1))))
+"""After an edit, only the services whose text has changed are read."""
 
 
 def _of_names(servers: Iterable[Server], lines: list[_Line], own: Collection[str]) -> Iterator[BrokenRule]:
@@ -257,20 +295,18 @@ def _place(line: str, template: Template) -> str:
 # --- reading ----------------------------------------------------------------------------------------------------
 
 
-def _read(text: str) -> _Text:
+def _read(sections: Iterable[tuple[int, Section]]) -> _Text:
+    """Read sections, each with the number of its first line."""
     found = _Text()
-    for line, proxy in lines_with_options(text):
+    for line, proxy in (each for number, section in sections for each in section.lines(number)):
         section, words = line.section, tuple(line.words)
         if words[0] == "server":
             words = (*words[:3], *proxy.certain_defaults, *words[3:])
         server_or_socket = _Line(line.number, line.text, words, line.is_conditional) if len(words) > 2 else None
-        if line.begins_section:
-            if section.has_servers:
-                found.sections.add(section.name)
-        elif server_or_socket is None:
+        if server_or_socket is None:
             continue
-        elif words[0] == "server" and section.has_servers:
-            found.servers.setdefault(section.name, []).append(server_or_socket)
+        if words[0] == "server" and section.has_servers:
+            found.servers.append(server_or_socket)
         elif words[:2] == ("stats", "socket") and section.keyword == "global":
             found.sockets.append(server_or_socket)
     return found

@@ -5,6 +5,8 @@ Pure, and fast to import: the rendering process imports this module instead of t
 
 from __future__ import annotations
 
+import io
+import pickle
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
@@ -46,6 +48,9 @@ class ServiceView(SimpleNamespace):
     static_ids: Mapping[str, int]
     defaults: str
     """Names a `defaults` section for the services with the same balance, retries and kind of check."""
+    has_canary: bool
+    main_waits: bool
+    """True if the service has `wait_for_server_s`; for a canary, if its main service has."""
     servers: tuple[Server, ...]
 
 
@@ -57,17 +62,32 @@ Columns: TypeAlias = tuple[list[Any], ...]
 """The values of many servers, a list for each field; an address is its type and its number."""
 
 
-def columns_of(servers: Sequence[Server]) -> Columns:
+def _columns_of(servers: Sequence[Server]) -> Columns:
     """Return the values of servers as columns, which are pickled fast."""
     addresses = [each.address for each in servers]
     return (*(list(map(field, servers)) for field in _FIELDS), list(map(type, addresses)), list(map(int, addresses)))
 
 
-def with_columns(service: ServiceView, *columns: Sequence[Any]) -> ServiceView:
+def _with_columns(service: ServiceView, *columns: Sequence[Any]) -> ServiceView:
     """Return a service with the servers that these columns have."""
     names, ids, ports, weights, states, tags, kinds, numbers = columns
     addresses = (kind(number) for kind, number in zip(kinds, numbers, strict=True))
     return changed(service, servers=tuple(map(Server, names, ids, addresses, ports, weights, states, tags)))
+
+
+class _Pickler(pickle.Pickler):
+    """Pickles servers, of which there are many, by columns: in a tenth of the usual time."""
+
+    def reducer_override(self, value: object) -> Any:  # noqa: ANN401  Python's signature
+        if type(value) is ServiceView and type(value.servers) is tuple and value.servers:
+            return _with_columns, (changed(value, servers=()), *_columns_of(value.servers))
+        return NotImplemented
+
+
+def pickled(value: object) -> bytes:
+    buffer = io.BytesIO()
+    _Pickler(buffer, pickle.HIGHEST_PROTOCOL).dump(value)
+    return buffer.getvalue()
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,14 +125,18 @@ class Variables:
 
 
 PLACEHOLDER: Final = "rosterd:servers"
-"""The name in the `server` line that stands for all servers of a service."""
+"""The name in the `server` line that stands for all servers of a service.
+
+The line goes on with the service, and with a comment that is the same as long as the same servers get the same lines.
+It is empty where that is not known.
+"""
 
 
 class Loops(NamedTuple):
     """What to render of a separable template. `nonempty` are the services that have servers.
 
     `changed` are services with only the servers whose lines are wanted; the sections of all others are skipped. With
-    None, the frame and all lines are wanted.
+    None, the frame is wanted instead.
     """
 
     nonempty: frozenset[str]

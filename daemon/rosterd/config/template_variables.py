@@ -6,8 +6,10 @@ so a daemon that has just started knows which settings and template HAProxy runs
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
@@ -29,8 +31,8 @@ from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
 from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
-from rosterd.proxy.config_text.lines import config_lines
-from rosterd.proxy.config_text.parser import read_contents, without_sections
+from rosterd.proxy.config_text.lines import section_texts
+from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynamic_backends
 from rosterd.proxy.config_text.state_file import with_server_state
 from rosterd.services.keys import template_keys
 from rosterd.services.routes import default_service, routes_of
@@ -73,22 +75,35 @@ SAMPLE_BALANCERS = Balancers(UNKNOWN.this, (Balancer("sample-balancer", IPv4Addr
 
 WITHOUT_TLS = TlsSettings()
 
+_COMMENT = re.compile(r"\{#(?s:.*?)#\}|(#.*)")
+"""A comment of Jinja, or in the group one of HAProxy."""
+
 PROBE = "0123456789abcdef"
 """A structure that no real text has, to test that a template writes it unchanged."""
 
 
-@dataclass(frozen=True, slots=True)
-class Trial:
-    """The configurations by which a template is checked.
+_EMPTY_PARSER, _SAMPLED_PARSER = ConfigParser(), ConfigParser()
+_SAMPLE_NAMES = frozenset(each.name for each in SAMPLES)
 
-    `empty` and `sampled` have an empty structure; `empty` has no servers, `sampled` has `SAMPLES`. `probed` and
-    `judged` have the structure `PROBE`; `probed` has no servers, `judged` has the sample servers of the rules.
+
+@dataclass(frozen=True)
+class Trial:
+    """The configurations by which a template is checked, with the structure `PROBE`.
+
+    `empty` has no servers, `sampled` has `SAMPLES`, and `judged` has the sample servers of the rules.
     """
 
     empty: str
     sampled: str
-    probed: str
     judged: str
+
+    @cached_property
+    def empty_sections(self) -> Sequence[ParsedSection]:
+        return _EMPTY_PARSER.sections(self.empty, lambda _: frozenset())
+
+    @cached_property
+    def sampled_sections(self) -> Sequence[ParsedSection]:
+        return _SAMPLED_PARSER.sections(self.sampled, lambda _: _SAMPLE_NAMES)
 
 
 def in_each_service(services: Iterable[ServiceSettings], servers: tuple[Server, ...]) -> tuple[Backend, ...]:
@@ -103,32 +118,36 @@ def trial_variables(
 ) -> tuple[Variables, ...]:
     """Return the variables of the texts of a `Trial`, in the order of its fields."""
     services = tuple(services)
-    sampled = in_each_service(services, SAMPLES)
-    return (
-        variables("", proxy, services, (), tls=tls),
-        variables("", proxy, services, sampled, SAMPLE_BALANCERS, tls),
-        variables(PROBE, proxy, services, (), tls=tls),
-        variables(PROBE, proxy, services, judged, SAMPLE_BALANCERS, tls),
-    )
+    empty = variables(PROBE, proxy, services, (), tls=tls)
+    beside = replace(empty, balancer=SAMPLE_BALANCERS.this, balancers=SAMPLE_BALANCERS.others)
+    return empty, with_servers(beside, in_each_service(services, SAMPLES)), with_servers(beside, judged)
 
 
 def structure_digest(template: Template, trial: Trial) -> str:
     """Return a digest of the text without its servers: 16 hexadecimal digits.
 
-    The digest is made from the texts without servers and with sample servers, so an edit that does not change the text
-    does not change the digest. The digest covers lines that depend on whether there are servers, but not lines that
-    depend on their number, nor the backends that come and go without a reload. Raises `TemplateError` if the template
+    It is made from the lines that HAProxy reads in the texts without servers and with sample servers. So it covers
+    lines that depend on whether there are servers, but not on their number. It leaves out the backends that come and go
+    without a reload, and with them all rendered comments and blank lines. Raises `TemplateError` if the template
     does not pass the digest on to HAProxy, because reloads would then never end.
     """
-    if not _passes_on(PROBE, trial.probed):
+    if not _passes_on(PROBE, trial.empty):
         raise TemplateError(
             f"{template.label}: lacks the line `description rosterd:{{{{ structure }}}}` in its section global, "
             "without another `description` below it, by which rosterd knows what HAProxy runs"
         )
-    digest, apart = blake2b(digest_size=8), read_contents(trial.empty, {}).backends.headings
-    for text in trial.empty, trial.sampled:
-        digest.update(without_sections(text, apart).encode("utf-8", "surrogateescape"))
+    # Editing a comment of the template is a way to get a reload, for instance after a change of a Lua script.
+    digest = blake2b(_haproxy_comments(template).encode("utf-8", "surrogateescape"), digest_size=8)
+    apart = dynamic_backends(trial.empty_sections).headings
+    for section in (*trial.empty_sections, *trial.sampled_sections):
+        if section.head.heading not in apart:
+            digest.update(section.digest)
     return digest.hexdigest()
+
+
+def _haproxy_comments(template: Template) -> str:
+    sources = (template.source, *(part.source for part in template.parts))
+    return "\n".join(comment for source in sources for comment in _COMMENT.findall(source) if comment)
 
 
 def variables(
@@ -145,7 +164,7 @@ def variables(
         structure=structure,
         proxy=_proxy_view(proxy.model_copy(update=_changed_keys(proxy, services))),
         tls=_tls_view(tls, proxy) if tls.is_on else None,
-        services=tuple(service_view(effective_service(service, proxy, services)) for service in services),
+        services=related([service_view(effective_service(service, proxy, services)) for service in services]),
         default_service=default.name if default else None,
         routes=routes(services),
         wildcard_labels=wildcard_labels(services),
@@ -178,9 +197,8 @@ def _changed_keys(proxy: ProxySettings, services: Iterable[ServiceSettings]) -> 
 
 def _passes_on(structure: str, text: str) -> bool:
     """True if HAProxy shows the digest. Of several lines the last counts; proxies and rings have their own."""
-    shown = [
-        line for line in config_lines(text) if line.words[0] == "description" and line.section.keyword in ("", "global")
-    ]
+    sections = (each for _, each in section_texts(text) if each.head.keyword in ("", "global"))
+    shown = [line for each in sections for line in each.lines() if line.words[0] == "description"]
     certain = [line for line in shown if not line.is_conditional]
     return any(list(line.words[1:]) == [f"rosterd:{structure}"] for line in certain[-1:] or shown)
 
@@ -202,7 +220,7 @@ def _with_servers(service: ServiceView, backend: Backend) -> ServiceView:
         empty = dict.fromkeys(service.tags, "")
         servers = tuple(replace(server, tags={**empty, **server.tags}) for server in servers)
     if factor == 1:
-        return changed(service, servers=servers)
+        return changed(service, servers=servers) if servers or service.servers else service
     check = CheckView(**vars(service.check))
     check.interval_s *= factor
     check.down_interval_s *= factor
@@ -246,6 +264,21 @@ def service_view(service: ServiceSettings) -> ServiceView:
         "static_ids": static_ids(service.static_servers),
         "tags": tuple(service.tags),
         "defaults": _defaults_name(service),
+        "has_canary": False,
+        "main_waits": bool(service.wait_for_server_s),
         "servers": (),
     }
     return ServiceView(**{**keys, **derived})
+
+
+def related(services: Sequence[ServiceView]) -> tuple[ServiceView, ...]:
+    """Return the services with what each has to know of the others, so that a template need not search them."""
+    with_canary = {each.canary_of for each in services}
+    waiting = {each.name for each in services if each.wait_for_server_s}
+
+    def told(service: ServiceView) -> ServiceView:
+        has_canary, main_waits = service.name in with_canary, (service.canary_of or service.name) in waiting
+        is_known = (service.has_canary, service.main_waits) == (has_canary, main_waits)
+        return service if is_known else changed(service, has_canary=has_canary, main_waits=main_waits)
+
+    return tuple(map(told, services))

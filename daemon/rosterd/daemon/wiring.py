@@ -19,8 +19,9 @@ from rosterd.certificates.admission import Admission, without_https
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
 from rosterd.config.good_overrides import FirstSettings, GoodOverrides
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
-from rosterd.config.renderer import IncrementalRenderer, Renderer, combine_edit
+from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.daemon.lifecycle import Part
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.model import Snapshot

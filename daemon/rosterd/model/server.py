@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from rosterd.model.layered import with_changes
 from rosterd.model.member import Address, AdminState
@@ -95,8 +95,7 @@ Options = tuple[str, ...]
 """The options of a server besides name, address, port, id, weight and state, with those of `default-server` lines."""
 
 
-@dataclass(frozen=True, slots=True)
-class FrameLine:
+class FrameLine(NamedTuple):
     """A line other than a member's server line, with its section (`backend shop`); its blanks are normalised."""
 
     section: str
@@ -120,8 +119,7 @@ class BackendSections:
         return self.bases.get(self.names[name])
 
 
-@dataclass(frozen=True, slots=True)
-class ProxyOptions:
+class ProxyOptions(NamedTuple):
     """The options of a section that concern its servers, with those inherited from `defaults`."""
 
     server_defaults: Options = ()

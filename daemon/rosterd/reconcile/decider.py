@@ -12,7 +12,7 @@ from functools import partial
 
 import structlog
 
-from rosterd.config.renderer import IncrementalRenderer
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision, template_servers_in
 from rosterd.config.rollout import Rollout
 from rosterd.errors import TemplateError

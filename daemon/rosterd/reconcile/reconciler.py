@@ -23,8 +23,8 @@ from rosterd.certificates.acme.manager import AcmeManager
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.good_overrides import GoodOverrides
+from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
-from rosterd.config.renderer import IncrementalRenderer
 from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError

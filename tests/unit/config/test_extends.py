@@ -80,9 +80,9 @@ def test_ignored_lines_are_only_a_warning_with_a_base_of_the_users_own(tmp_path)
 @pytest.mark.parametrize("use", ["{{ loop.index }}", "{{ service.servers | length }}"])
 def test_reason_for_rendering_whole_names_the_line_of_the_users_file(tmp_path, use):
     template = written(tmp_path, extending(server_options=f"maxconn {use}")).template()
-    assert separated(template, VARIABLES, Loops(frozenset({"nodes"})), MAX_TEXT).obstacle.startswith(
-        f"{tmp_path}/haproxy.cfg.j2:3"
-    )
+    assert separated(
+        template, VARIABLES, Loops(frozenset({"nodes"}), VARIABLES.services), MAX_TEXT
+    ).obstacle.startswith(f"{tmp_path}/haproxy.cfg.j2:3")
 
 
 async def started(directory, source, line_then):

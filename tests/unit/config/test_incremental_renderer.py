@@ -10,7 +10,8 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from rosterd.config.renderer import IncrementalRenderer, Renderer
+from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.renderer import Renderer
 from rosterd.config.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
@@ -31,6 +32,7 @@ def with_option(option, before=""):
 
 PARTS = (
     Part("base", with_option("{% block options scoped %}{% endblock %}"), "base"),
+    Part("names", "{% for s in services %}{{ s.name }}{% endfor %}", "names"),
     Part("position", "{{ ' backup' if loop is defined and not loop.first }}", "position"),
 )
 SEPARABLE = {
@@ -47,6 +49,8 @@ SEPARABLE = {
     ),
     "by a filter": with_option(" maxconn {{ services | selectattr('servers') | list | length }}"),
     "extending": extending(server_options="maxconn {{ server.weight + 1 }}", backend="# {{ service.name }}"),
+    "else": WHOLE_TEMPLATE.replace("{% endfor %}", "{% else %}\n    # none\n{% endfor %}", 1),
+    "by a captured file": with_option(" {{ all }}", "{% set all %}{% include 'names' %}{% endset %}"),
     "by a block": "{% extends 'base' %}{% block options %} cookie {{ server.id }}{{ super() }}{% endblock %}",
 }
 INSEPARABLE = {
@@ -122,7 +126,7 @@ async def test_change_renders_only_the_lines_of_its_servers():
     joined = nodes.with_servers({"web-077": server(77)}, ())
     desired = await incremental.desired(made, (joined, tcp))
     await incremental.desired(made, (joined.with_servers({}, ["web-003"]), tcp))
-    assert renderer.lines == [51, 1]
+    assert renderer.lines == [0, 51, 1]
     assert "check" in desired.contents.options["nodes", "web-077"]
 
 

@@ -12,6 +12,7 @@ from rosterd.config.render_process import serve
 from rosterd.config.revision import trial_of
 from rosterd.config.template import MAX_FRAME, Template
 from rosterd.config.template_types import Variables
+from rosterd.config.template_variables import PROBE
 from rosterd.settings import Settings
 
 VARIABLES = trial_of(Settings())[:2]
@@ -44,9 +45,9 @@ def test_each_request_is_answered_in_order_until_the_parent_ends() -> None:
     broken = Template("broken.j2", "\n{{ nonsense }}")
     found = answers((good, VARIABLES, MAX_FRAME), (broken, VARIABLES, MAX_FRAME), (good, VARIABLES[:1], MAX_FRAME))
     assert found == [
-        (TEXTS, ["|0", "|3"]),
+        (TEXTS, [f"{PROBE}|0", f"{PROBE}|3"]),
         (MISTAKE, ["broken.j2:2: 'nonsense' is undefined"]),
-        (TEXTS, ["|0"]),
+        (TEXTS, [f"{PROBE}|0"]),
     ]
 
 

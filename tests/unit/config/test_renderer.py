@@ -132,7 +132,7 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
         frozenset({"nodes"}),
     )
     change = without, Loops(nodes, with_servers.services)
-    for request in (with_servers, Loops(nodes)), change, change:
+    for request in change, change:
         found = await renderer.separated(blueprint, *request)
         assert (found, found.lines) == (await in_process.separated(blueprint, *request), "server web-1\n")
     aside = outcome.detour_variables()

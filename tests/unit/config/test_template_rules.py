@@ -209,7 +209,7 @@ def test_line_of_the_rendered_text_is_quoted() -> None:
     """The number is that of the text with sample servers."""
     (sentence, *_) = broken(GOOD.replace(" id {{ server.id }}", ""))
     assert sentence.endswith(
-        "(line 8 of the text with sample servers: server sample-0-ready 192.0.2.11:20001 weight 37)"
+        "(line 8 of the text with sample servers: server sample-nodes-ready 192.0.2.11:20001 weight 37)"
     )
 
 

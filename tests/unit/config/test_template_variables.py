@@ -307,7 +307,7 @@ class TestDigest:
         ("one", "other"),
         [
             ("maxconn 1\n", "maxconn 2\n"),
-            ("a\n", "a\n\n"),
+            ("a\n", "a\na\n"),
             (
                 "{% for s in services[0].servers %}{{ s.name }} weight 1{% endfor %}",
                 "{% for s in services[0].servers %}{{ s.name }} weight 2{% endfor %}",

@@ -14,9 +14,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from typing import NamedTuple
-
-from rosterd.proxy.runtime_api.responses import Recent
 
 _PROXIES = frozenset({"defaults", "frontend", "backend", "listen"})
 _OTHERS = frozenset({"global", "peers", "resolvers", "userlist", "mailers", "program", "http-errors", "ring", "cache"})
@@ -31,6 +30,9 @@ _QUOTED = re.compile(r"""\\(.)|"((?:\\.|[^"\\])*)"|'([^']*)'""")
 _ESCAPED = re.compile(r"\\(.)")
 
 _NESTING = {".if": 1, ".endif": -1}
+
+_OUTLINE = re.compile(rf"""\n(?=([^\S\n]*+(?:{"|".join(sorted(SECTIONS))}|\.|[a-z-]*+["'\\]).*))""")
+"""The start of each line that may begin a section or a condition."""
 
 _NUMBERS = re.compile(r"(?:(\d{1,6})-)?(\d{1,6})")
 
@@ -70,17 +72,42 @@ class ConfigLine(NamedTuple):
         return self.words[0] in SECTIONS
 
 
-def config_lines(text: str) -> Iterator[ConfigLine]:
-    """Yield the lines of a configuration, without blank lines and comments."""
-    section, depth = ConfigSection(), 0
-    lines = text.split("\n")
-    for number, (line, (written, words)) in enumerate(zip(lines, _KNOWN.results(lines), strict=True), 1):
-        if not written:
-            continue
+class SectionText(NamedTuple):
+    """A section as it is written. It can be parsed, and the result cached, without the rest of the configuration."""
+
+    head: ConfigSection
+    text: str
+    depth: int
+    """The number of `.if` lines that are open above it."""
+
+    def lines(self, first: int = 1) -> Iterator[ConfigLine]:
+        """Yield the lines without blank lines and comments; the heading gets the number `first`."""
+        depth = self.depth
+        for number, line in enumerate(self.text.split("\n"), first):
+            written, words = split_words(line)
+            if written:
+                depth += _NESTING.get(words[0], 0)
+                yield ConfigLine(number, line, written, words, self.head, depth > 0)
+
+
+def section_texts(text: str) -> Iterator[tuple[int, SectionText]]:
+    """Yield the text before the first section and then each section, with the number of its first line."""
+    head, begin, number, depth_above, depth = ConfigSection(), 0, 1, 0, 0
+    for found in _OUTLINE.finditer(f"\n{text}"):
+        written, words = split_words(found[1])
         depth += _NESTING.get(words[0], 0)
         if words[0] in SECTIONS:
-            section = _section(written, words)
-        yield ConfigLine(number, line, written, words, section, depth > 0)
+            section = SectionText(head, text[begin : found.start()], depth_above)
+            yield number, section
+            number += section.text.count("\n")
+            head, begin, depth_above = _section(written, words), found.start(), depth
+    yield number, SectionText(head, text[begin:], depth_above)
+
+
+def config_lines(text: str) -> Iterator[ConfigLine]:
+    """Yield the lines of a configuration, without blank lines and comments."""
+    for number, section in section_texts(text):
+        yield from section.lines(number)
 
 
 def template_numbers(text: str) -> range:
@@ -89,6 +116,7 @@ def template_numbers(text: str) -> range:
     return range(int(found[1] or 1), int(found[2]) + 1) if found else range(0)
 
 
+@lru_cache(maxsize=1000)  # the sections of services have most lines in common
 def split_words(line: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the words as they are written and as HAProxy reads them."""
     if not _QUOTING.search(line):
@@ -99,9 +127,6 @@ def split_words(line: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     written = tuple(found[:comment])
     words = tuple(map(unquoted, written))
     return written, words
-
-
-_KNOWN = Recent(split_words)
 
 
 def unquoted(word: str) -> str:

@@ -11,12 +11,14 @@ Source: HAProxy's configuration manual, "Proxies" and "Server and default-server
 from __future__ import annotations
 
 import re
+import sys
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import pairwise
+from itertools import chain, pairwise
+from typing import NamedTuple
 
 from rosterd.model import (
     Backend,
@@ -29,7 +31,8 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.proxy.config_text.host_map import hosts_in
-from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, config_lines, template_numbers
+from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText, section_texts, template_numbers
+from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.worker import MARK
 
 MAX_TEMPLATE_SERVERS = 10_000
@@ -40,84 +43,143 @@ _NO_OPTIONS = ProxyOptions()
 _AFFECTING_SERVERS = frozenset({"server", "default-server", "balance", "hash-type", "cookie"})
 """Lines that affect how a server is added. Only HAProxy knows whether a line under `.if` applies."""
 
+_WITH_OPTIONS = frozenset({"default-server", "balance", "hash-type", "cookie", "option", "http-check"})
+"""Lines that may change the `ProxyOptions` of a section."""
 
-def lines_with_options(text: str) -> Iterator[tuple[ConfigLine, ProxyOptions]]:
-    """Yield each line with the options that its section has up to and including that line.
+
+class Section(NamedTuple):
+    """A section with the options that it inherits: all that its meaning depends on."""
+
+    written: SectionText
+    inherited: ProxyOptions
+
+    def lines(self, first: int = 1) -> Iterator[tuple[ConfigLine, ProxyOptions]]:
+        """Yield each line with the options up to and including it; the heading gets the number `first`."""
+        options = self.inherited
+        for line in self.written.lines(first):
+            if line.words[0] in _WITH_OPTIONS or line.is_conditional:
+                options = _with_line(options, line.written, line.words, is_conditional=line.is_conditional)
+            yield line, options
+
+
+def sections_of(text: str) -> Iterator[tuple[int, Section]]:
+    """Yield each section with the number of its first line.
 
     A proxy inherits from the `defaults` section that it names after `from`, or else from the last one above it. A
     `defaults` section inherits only from one that it names.
     """
     named: dict[str, ProxyOptions] = {}
-    last = current = _NO_OPTIONS
-    for line in config_lines(text):
-        section = line.section
-        is_defaults = section.keyword == "defaults"
-        if line.begins_section:
-            current = named.get(section.base, _NO_OPTIONS if is_defaults else last)
-        elif line.words[0] != "server" or line.is_conditional:  # skips thousands of lines that change nothing
-            current = _with_line(current, line)
+    last = _NO_OPTIONS
+    for number, written in section_texts(text):
+        head = written.head
+        is_defaults = head.keyword == "defaults"
+        section = Section(written, named.get(head.base, _NO_OPTIONS if is_defaults else last))
         if is_defaults:
-            last = current
-            if section.name:
-                named[section.name] = current
-        yield line, current
+            *_, (_, last) = section.lines()
+            if head.name:
+                named[head.name] = last
+        yield number, section
 
 
-def _with_line(options: ProxyOptions, line: ConfigLine) -> ProxyOptions:
-    if line.is_conditional and line.words[0] in _AFFECTING_SERVERS:
-        options = replace(options, conditional=line.words[0])
-    match line.words:
+@lru_cache(maxsize=1000)  # services have most lines in common, and then share their options
+def _with_line(
+    options: ProxyOptions, written: Sequence[str], all_words: Sequence[str], *, is_conditional: bool
+) -> ProxyOptions:
+    if is_conditional and all_words[0] in _AFFECTING_SERVERS:
+        options = options._replace(conditional=all_words[0])
+    match all_words:
         case ["default-server", *_]:
-            added = line.written[1:]
-            certain = options.certain_defaults if line.is_conditional else (*options.certain_defaults, *added)
-            options = replace(options, server_defaults=(*options.server_defaults, *added), certain_defaults=certain)
+            added = written[1:]
+            certain = options.certain_defaults if is_conditional else (*options.certain_defaults, *added)
+            options = options._replace(server_defaults=(*options.server_defaults, *added), certain_defaults=certain)
         case ["balance", algorithm, *_]:
-            options = replace(options, balance=algorithm)
+            options = options._replace(balance=algorithm)
         case ["hash-type", method, *_]:
-            options = replace(options, hash_type=method)
+            options = options._replace(hash_type=method)
         case ["cookie", _, *words]:
-            options = replace(options, dynamic_cookie="dynamic" in words)
+            options = options._replace(dynamic_cookie="dynamic" in words)
         case ["option", "httpchk", *words]:
             request = words[:2] if len(words) > 1 else ("OPTIONS", *(words or "/"))
-            options = replace(options, check_request=" ".join(request))
+            options = options._replace(check_request=" ".join(request))
         case ["http-check", "send", *words] if options.check_request:
             given, (method, path) = dict(pairwise(words)), options.check_request.split(" ", 1)
-            options = replace(options, check_request=f"{given.get('meth', method)} {given.get('uri', path)}")
+            options = options._replace(check_request=f"{given.get('meth', method)} {given.get('uri', path)}")
         case ["option", "tcp-check"]:
-            options = replace(options, check_request="")
+            options = options._replace(check_request="")
     return options
+
+
+@dataclass(frozen=True, slots=True)
+class ParsedSection:
+    """A section's share of a `ParsedConfig`. `digest` covers all of its lines, also those of members' servers."""
+
+    head: ConfigSection
+    frame: tuple[FrameLine, ...]
+    options: Mapping[ServerKey, Options]
+    static: Mapping[ServerKey, int | None]
+    proxy: ProxyOptions
+    structure: str | None
+    is_dynamic: bool
+    digest: bytes
+
+
+class ConfigParser:
+    """Parses a series of similar configurations: only the sections that the last one did not have are read."""
+
+    def __init__(self) -> None:
+        self._known = Recent[tuple[Section, frozenset[str] | None], ParsedSection](lambda key: _parsed(*key))
+
+    def sections(self, text: str, members_of: Callable[[str], frozenset[str] | None]) -> list[ParsedSection]:
+        """`members_of` returns the names of the members' servers of a service, and None for any other name."""
+        keys = ((each, members_of(each.written.head.name)) for _, each in sections_of(text))
+        return list(self._known.results(keys))
+
+    def contents(self, text: str, members: Mapping[str, frozenset[str]]) -> ParsedConfig:
+        return _contents_of(self.sections(text, members.get), hosts_in(text))
 
 
 def read_contents(text: str, members: Mapping[str, Container[str]]) -> ParsedConfig:
     """Parse a configuration; `members` has the names of the members' servers of each service."""
+    sections = [_parsed(each, members.get(each.written.head.name)) for _, each in sections_of(text)]
+    return _contents_of(sections, hosts_in(text))
+
+
+def _contents_of(sections: Sequence[ParsedSection], hosts: Mapping[str, str]) -> ParsedConfig:
+    return ParsedConfig(
+        structure=next((each.structure for each in reversed(sections) if each.structure is not None), ""),
+        frame=tuple(chain.from_iterable(each.frame for each in sections)),
+        options=dict(chain.from_iterable(each.options.items() for each in sections)),
+        template_servers=dict(chain.from_iterable(each.static.items() for each in sections)),
+        hosts=hosts,
+        backends=dynamic_backends(sections),
+        proxies={each.head.name: each.proxy for each in sections if each.head.has_servers},
+    )
+
+
+def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
+    """Parse a section; `members` is None unless a service has its name."""
+    head, proxy, structure = section.written.head, section.inherited, None
     frame: list[FrameLine] = []
-    sections = [_Section(ConfigSection(), is_conditional=False)]
     options: dict[ServerKey, Options] = {}
-    proxies: dict[str, ProxyOptions] = {}
     static: dict[ServerKey, int | None] = {}
-    structure = ""
-    for line, proxy in lines_with_options(text):
-        words, section = line.words, line.section
-        first, is_of_service = words[0], False
-        if section.has_servers:
-            proxies[section.name] = proxy
-            is_of_service = section.name in members and len(words) > 2
-        if first == "server" and is_of_service:
-            if words[1] in members[section.name]:
-                options[section.name, words[1]] = server_options(proxy.server_defaults, line.written)
+    digest = blake2b(digest_size=8)
+    for line, proxy in section.lines():
+        words, plain = line.words, " ".join(line.written)
+        digest.update(f"{plain}\n".encode("utf-8", "surrogateescape"))
+        if members is not None and head.has_servers and len(words) > 2:
+            if words[0] == "server" and words[1] in members:
+                options[head.name, words[1]] = server_options(proxy.server_defaults, line.written)
                 continue
-            static[section.name, words[1]] = _id_of(words)
-        elif first == "server-template" and is_of_service:
-            static.update(dict.fromkeys((section.name, name) for name in _expanded(words)))
-        elif first == "description" and section.keyword == "global" and len(words) > 1 and words[1].startswith(MARK):
+            if words[0] == "server":
+                static[head.name, words[1]] = _id_of(words)
+            elif words[0] == "server-template":
+                static.update(dict.fromkeys((head.name, name) for name in _expanded(words)))
+        elif words[0] == "description" and head.keyword == "global" and len(words) > 1 and words[1].startswith(MARK):
             structure = words[1].removeprefix(MARK)
             continue
-        frame.append(FrameLine(section.heading, " ".join(line.written)))
-        if line.begins_section:
-            sections.append(_Section(section, line.is_conditional))
-        else:
-            sections[-1].lines.append(frame[-1].line)
-    return ParsedConfig(structure, tuple(frame), options, static, hosts_in(text), _dynamic_backends(sections), proxies)
+        frame.append(FrameLine(head.heading, sys.intern(plain)))
+    is_dynamic = _is_dynamic(section.written, frame[1:])
+    return ParsedSection(head, tuple(frame), options, static, proxy, structure, is_dynamic, digest.digest())
 
 
 def server_options(defaults: Options, written: Sequence[str]) -> Options:
@@ -163,21 +225,14 @@ _OF_DYNAMIC_BACKEND = frozenset({"default-server", "load-server-state-from-file"
 """Lines that such a backend may have itself: the runtime commands carry the servers' options and the `guid`."""
 
 
-@dataclass(slots=True)
-class _Section:
-    head: ConfigSection
-    is_conditional: bool
-    lines: list[str] = field(default_factory=list)
-
-    @property
-    def is_dynamic(self) -> bool:
-        is_plain = self.head.keyword == "backend" and bool(self.head.base) and not self.is_conditional
-        return is_plain and all(line.partition(" ")[0] in _OF_DYNAMIC_BACKEND for line in self.lines)
+def _is_dynamic(section: SectionText, lines: Iterable[FrameLine]) -> bool:
+    is_plain = section.head.keyword == "backend" and bool(section.head.base) and section.depth <= 0
+    return is_plain and all(each.line.partition(" ")[0] in _OF_DYNAMIC_BACKEND for each in lines)
 
 
-def _dynamic_backends(sections: Iterable[_Section]) -> BackendSections:
-    dynamic: list[_Section] = []
-    others: list[_Section] = []
+def dynamic_backends(sections: Iterable[ParsedSection]) -> BackendSections:
+    dynamic: list[ParsedSection] = []
+    others: list[ParsedSection] = []
     for each in sections:
         (dynamic if each.is_dynamic else others).append(each)
     names = {each.head.name: each.head.base for each in dynamic}
@@ -185,7 +240,7 @@ def _dynamic_backends(sections: Iterable[_Section]) -> BackendSections:
     bases = [each for each in others if each.head.keyword == "defaults" and each.head.name in only_theirs]
     return BackendSections(
         names=names,
-        bases={each.head.name: (each.head.base, *each.lines) for each in bases},
+        bases={each.head.name: (each.head.base, *(line for _, line in each.frame[1:])) for each in bases},
         headings=frozenset(each.head.heading for each in (*dynamic, *bases)),
     )
 
@@ -199,35 +254,18 @@ def _used_defaults(sections: Iterable[ConfigSection]) -> Iterator[str]:
         yield each.base or ("" if each.keyword == "defaults" else last)
 
 
-def without_sections(text: str, headings: frozenset[str]) -> str:
-    """Return the configuration without the sections that have these headings."""
-    if not headings:
-        return text
-    begins = {line.number: line.section.heading not in headings for line in config_lines(text) if line.begins_section}
-    return "\n".join(_kept(text.split("\n"), begins))
-
-
-def _kept(lines: Iterable[str], begins: Mapping[int, bool]) -> Iterator[str]:
-    is_kept = True
-    for number, line in enumerate(lines, 1):
-        is_kept = begins.get(number, is_kept)
-        if is_kept:
-            yield line
-
-
 # --- comparing frames -------------------------------------------------------------------------------------------
 
 
 def section_names(contents: ParsedConfig) -> frozenset[str]:
-    return frozenset(each.section.split()[1] for each in contents.frame if " " in each.section)
+    return frozenset(each.split()[1] for each in {section for section, _ in contents.frame} if " " in each)
 
 
 def frame_digest(contents: ParsedConfig) -> str:
     """Return a digest of the frame, 16 hexadecimal digits, without the dynamic backends."""
-    digest, apart = blake2b(digest_size=8), contents.backends.headings
-    for each in (each for each in contents.frame if each.section not in apart):
-        digest.update(f"{each.line}\n".encode("utf-8", "surrogateescape"))
-    return digest.hexdigest()
+    apart = contents.backends.headings
+    lines = "".join([f"{line}\n" for section, line in contents.frame if section not in apart])
+    return blake2b(lines.encode("utf-8", "surrogateescape"), digest_size=8).hexdigest()
 
 
 def frame_changes(old: ParsedConfig, new: ParsedConfig) -> tuple[LineChange, ...]:
@@ -238,13 +276,15 @@ def frame_changes(old: ParsedConfig, new: ParsedConfig) -> tuple[LineChange, ...
     if old.frame == new.frame:
         return ()
     before, after = Counter(old.frame), Counter(new.frame)
-    gone = [LineChange(False, each.section, each.line) for each in _picked(old.frame, before - after)]
-    come = [LineChange(True, each.section, each.line) for each in _picked(new.frame, after - before)]
+    gone = [LineChange(False, each.section, each.line) for each in _surplus(old.frame, before, after)]
+    come = [LineChange(True, each.section, each.line) for each in _surplus(new.frame, after, before)]
     return (*gone, *come) if gone or come else tuple(_moved(old.frame, new.frame))
 
 
-def _picked(lines: Iterable[FrameLine], wanted: Counter[FrameLine]) -> Iterator[FrameLine]:
-    for line in lines:
+def _surplus(lines: Iterable[FrameLine], counts: Counter[FrameLine], other: Counter[FrameLine]) -> Iterator[FrameLine]:
+    """Yield the lines, in their order, that the other frame has less often."""
+    wanted = {line: count - other[line] for line, count in counts.items() - other.items()}
+    for line in filter(wanted.__contains__, lines) if wanted else ():
         if wanted[line] > 0:
             wanted[line] -= 1
             yield line

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 from rosterd.model import Endpoint
-from rosterd.proxy.config_text.lines import config_lines
+from rosterd.proxy.config_text.lines import section_texts
 from rosterd.settings import bind_endpoints
 
 _UNKNOWN = frozenset("\\$")
@@ -32,6 +32,10 @@ _ELSEWHERE = frozenset({"interface", "namespace"})
 
 _PEERS = ("peer", "server")
 """Lines of a section `peers` that name a peer; HAProxy listens on the address of the peer with its own name."""
+
+_BINDS = ("bind", "dgram-bind")
+_READ_WHOLE = ("global", "program", "peers")
+"""Of the other sections, only the `_BINDS` matter."""
 
 _MAX_DIGITS = 12
 
@@ -102,7 +106,7 @@ def read_needs(text: str, host_name: str = "") -> Needs:
             _take_global(needs, line, words)
         elif section == "program" and words[0] == "command":
             needs.programs.append(NeededPath(line, words[1]))
-        elif words[0] in ("bind", "dgram-bind"):
+        elif words[0] in _BINDS:
             _take_addresses(needs, line, words[1], words[2:], prefix, "udp" if words[0] == "dgram-bind" else "tcp")
         elif section == "peers" and words[0] in _PEERS and words[1] == own_name and len(words) > 2:
             _take_addresses(needs, line, words[2], words[3:], prefix, "tcp")
@@ -115,11 +119,14 @@ def _last_value(lines: list[list[str]], before: list[str]) -> str:
 
 
 def _plain_lines(text: str) -> Iterator[tuple[Line, str, list[str]]]:
-    """Yield each line of two words or more that HAProxy is certain to read as written, with its section."""
-    for line in config_lines(text):
-        if line.is_conditional or len(line.words) < 2 or not _is_certain(line.written):
+    """Yield each relevant line of two words or more that HAProxy is certain to read as written, with its section."""
+    for number, section in section_texts(text):
+        if section.head.keyword == "backend":  # it listens nowhere, and may have thousands of lines
             continue
-        yield (line.number, " ".join(line.written)), line.section.keyword, list(line.words)
+        for line in section.lines(number):
+            is_relevant = section.head.keyword in _READ_WHOLE or line.words[0] in _BINDS
+            if is_relevant and not line.is_conditional and len(line.words) > 1 and _is_certain(line.written):
+                yield (line.number, " ".join(line.written)), line.section.keyword, list(line.words)
 
 
 def _is_certain(written: Sequence[str]) -> bool:

@@ -23,11 +23,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from ipaddress import ip_address
-from itertools import groupby, pairwise
+from itertools import chain, groupby, pairwise
 
 from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
-from rosterd.proxy.config_text.parser import lines_with_options
+from rosterd.proxy.config_text.parser import Section, sections_of
+from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
 from rosterd.services.servers import static_host
 
@@ -63,9 +64,14 @@ class CheckedServer:
 
 def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
     """Return all servers with a check of their own, static ones and those of `server-template` lines included."""
-    found: dict[ServerKey, CheckedServer] = {}
-    for line, proxy in lines_with_options(text):
-        match line.words if line.section.has_servers else ():
+    sections = (each for _, each in sections_of(text) if each.written.head.has_servers)
+    return dict(chain.from_iterable(_CHECKED.results(sections)))
+
+
+def _checked_in(section: Section) -> list[tuple[ServerKey, CheckedServer]]:
+    found: list[tuple[ServerKey, CheckedServer]] = []
+    for line, proxy in section.lines():
+        match line.words:
             case ["server", name, endpoint, *options]:
                 names = [name]
             case ["server-template", prefix, numbers, endpoint, *options]:
@@ -77,8 +83,11 @@ def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
             is_out = "disabled" in checks or ("weight", "0") in pairwise(options)
             host = (static_host(endpoint) or "") if INIT_ADDR in line.text else ""
             server = CheckedServer(endpoint, _AGENT_CHECK in checks, _STARTS.isdisjoint(checks), is_out, host)
-            found.update(((line.section.name, name), server) for name in names)
+            found += (((line.section.name, name), server) for name in names)
     return found
+
+
+_CHECKED = Recent(_checked_in)
 
 
 @lru_cache(maxsize=1)  # the servers of a section follow each other
@@ -123,10 +132,9 @@ def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: s
     rows = []
     for backend, found in groupby(checked_servers(text).items(), key=lambda item: item[0][0]):
         running, wanted = backends.get(backend, {}), {name: server for (_, name), server in found}
-        if _most_stay(running, wanted):
-            rows += [
-                _row(backend, name, server) for name, server in wanted.items() if _is_new(running.get(name), server)
-            ]
+        new = [_row(backend, name, server) for name, server in wanted.items() if _is_new(running.get(name), server)]
+        if new and _most_stay(running, wanted):
+            rows += new
     return "".join(rows)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.model import BackendSections
-from rosterd.proxy.config_text.parser import frame_digest, read_contents, without_sections
+from rosterd.proxy.config_text.parser import frame_digest, read_contents
 
 TEXT = """\
 defaults all
@@ -71,10 +71,3 @@ def test_backends_created_at_run_time_are_not_part_of_the_digest() -> None:
     one, other = (frame_digest(read_contents(text, MEMBERS)) for text in (TEXT, TEXT + SHOP))
     assert one == other
     assert one != frame_digest(read_contents(TEXT.replace("mode http", "mode tcp"), MEMBERS))
-
-
-def test_sections_created_at_run_time_can_be_removed_from_the_text() -> None:
-    kept, _, removed = TEXT.partition("defaults shared")
-    assert without_sections(TEXT + SHOP, found(TEXT).headings | found(TEXT + SHOP).headings) == kept.rstrip("\n")
-    assert removed
-    assert without_sections(TEXT, frozenset()) == TEXT

@@ -1,0 +1,108 @@
+"""Reuses what a template wrote for a service, where it provably would write the same. Runs in the rendering process.
+
+An iteration of a loop such as `for service in services` is a function of that service and of the variables that the
+loop's body reads, if the template keeps no state (`template_analysis`). Its output is cached under a digest of these
+values. A loop that looks at other services, or at its own position, runs in full each time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextvars import ContextVar
+from dataclasses import fields
+from functools import partial
+from hashlib import blake2b
+from typing import Any, Final
+from uuid import uuid4
+
+from jinja2 import nodes, pass_context
+
+from rosterd.config.template import Template
+from rosterd.config.template_analysis import Dependencies, Trees, outer_loops, state_in
+from rosterd.config.template_engine import Sandbox, generated, rendered
+from rosterd.config.template_types import ServiceView, Variables, pickled
+
+_VARIABLES: Final = frozenset(each.name for each in fields(Variables))
+_OF_ALL_SERVICES: Final = frozenset({"services", "routes", "structure"})
+"""Variables that change with any service."""
+
+
+class Rendering:
+    """One run of a template. Jinja yields each piece before it goes on, so a loop knows which pieces are its own."""
+
+    def __init__(self, variables: Variables, known: dict[str, str] | None) -> None:
+        """`known` is the output of each iteration in the last run, by its key; with None, nothing is cached."""
+        self.pieces: list[str] = []
+        self.key = ""
+        """The key of the current iteration; empty outside of one that is cached."""
+        self._variables, self._known = variables, known
+        self._found: dict[str, str] = {}
+
+    def text(self, template: Template, max_text: int, kind: type[Reusing]) -> str:
+        """Run the template, and leave the iterations of this run in `known`. Raises `TemplateError`."""
+        token = _RENDERING.set(self)
+        try:
+            for piece in generated(template, self._variables, max_text, kind):
+                self.pieces.append(piece)
+        finally:
+            _RENDERING.reset(token)
+        if self._known is not None:
+            self._known.clear()
+            self._known.update(self._found)
+        return "".join(self.pieces)
+
+    def uncached(self, items: Iterable[object], loop: str, reads: Iterable[str]) -> Iterable[object]:
+        """Return the items that the loop has to run for; the output of the others is written in their place."""
+        is_cached = self._known is not None and type(items) in (list, tuple)
+        return self._missing(items, loop, reads, self._known or {}) if is_cached else items
+
+    def _missing(
+        self, items: Iterable[object], loop: str, reads: Iterable[str], known: Mapping[str, str]
+    ) -> Iterator[object]:
+        basis = blake2b(pickled((loop, [getattr(self._variables, name) for name in reads])), digest_size=16).digest()
+        for item in items:
+            if type(item) is not ServiceView:
+                yield item
+                continue
+            key = blake2b(basis + pickled(item), digest_size=16).hexdigest()
+            if (text := known.get(key)) is None:
+                self.key, begin = key, len(self.pieces)
+                yield item
+                self.key, text = "", "".join(self.pieces[begin:])
+                del self.pieces[begin:]
+            self.pieces.append(text)
+            self._found[key] = text
+
+
+_RENDERING: ContextVar[Rendering] = ContextVar("rendering")
+
+
+def rendered_reusing(template: Template, variables: Variables, max_text: int, known: dict[str, str]) -> str:
+    """Return what `template_engine.rendered` does; `known` is the cache of a series of similar renderings."""
+    text = Rendering(variables, known).text(template, max_text, Reusing)
+    return text if len(text) <= max_text else rendered(template, variables, max_text)  # for the error with its line
+
+
+class Reusing(Sandbox):
+    """Compiles a template so that each loop whose iterations can be cached passes through `Rendering.uncached`."""
+
+    def prepare(self, trees: Trees) -> None:
+        if any(any(state_in(tree)) for tree in trees.values()):
+            return
+        dependencies = Dependencies(trees)
+        for loop in list(outer_loops(trees)):
+            reads = dependencies.of_iteration(loop) & _VARIABLES
+            if reads.isdisjoint(_OF_ALL_SERVICES):
+                # The id tells this loop from those of all other templates.
+                loop.iter = self.filtered(loop.iter, partial(_uncached, uuid4().hex, sorted(reads)))
+
+    def filtered(self, value: nodes.Node, function: Callable[[Any], object]) -> nodes.Filter:
+        """Return an expression for what a function makes of a value."""
+        name = f"rosterd_{len(self.filters)}"
+        # Without the context, Jinja would call it at compile time for a constant.
+        self.filters[name] = pass_context(lambda _, found: function(found))
+        return nodes.Filter(value, name, [], [], None, None, lineno=value.lineno, environment=self)
+
+
+def _uncached(loop: str, reads: Iterable[str], items: Iterable[object]) -> Iterable[object]:
+    return _RENDERING.get().uncached(items, loop, reads)

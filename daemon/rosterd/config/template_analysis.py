@@ -1,0 +1,141 @@
+"""What the syntax trees of a template prove about its loops. Pure.
+
+Names are compared across all files and scopes, so the analysis may see a dependency that is none, but misses none.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+from jinja2 import nodes
+
+Trees: TypeAlias = Mapping[str, nodes.Template]
+"""The files of a template by the names that include them."""
+
+_STATEFUL: Final = frozenset({"namespace", "cycler", "joiner"})
+_MUTATORS: Final = frozenset(
+    {"append", "extend", "insert", "pop", "popitem", "remove", "clear", "reverse", "sort", "update", "setdefault"}
+    | {"changed"}
+)
+_LAZY: Final = frozenset(
+    {"map", "select", "reject", "selectattr", "rejectattr", "unique", "batch", "slice", "items", "reverse"}
+)
+"""Filters that return an iterator, which is state if it is kept in a variable."""
+
+_REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
+
+
+def state_in(node: nodes.Node, parent: nodes.Node | None = None, *, in_loop: bool = False) -> Iterator[str]:
+    """Yield each place, as `LINE uses …`, by which one iteration of a loop could affect a later one."""
+    match node:
+        case nodes.Name(name=name) if name in _STATEFUL or (name == "loop" and not in_loop):
+            yield f"{node.lineno} uses `{name}`"
+        case nodes.Getattr(attr=name) | nodes.Const(value=str(name)) if name in _MUTATORS and _is_key(node, parent):
+            yield f"{node.lineno} uses `{name}`"
+        case nodes.Filter(name=name) if name in _LAZY and not isinstance(parent, nodes.For | nodes.Filter):
+            yield f"{node.lineno} keeps the result of `{name}` without `| list`"
+    for child in node.iter_child_nodes():
+        # A block or an included file can read the `loop` of a loop that does not mention it.
+        is_inside = isinstance(node, nodes.For) and any(child is each for each in node.body)
+        yield from state_in(child, node, in_loop=is_inside or (in_loop and not isinstance(node, nodes.Block)))
+
+
+def _is_key(node: nodes.Node, parent: nodes.Node | None) -> bool:
+    """True for the name in `list.append`, `list["append"]` and `list | attr("append")`."""
+    is_filter = isinstance(parent, nodes.Filter) and parent.name == "attr"
+    return isinstance(node, nodes.Getattr) or isinstance(parent, nodes.Getitem) or is_filter
+
+
+def reads_position(loop: nodes.For) -> bool:
+    def reads(node: nodes.Node) -> bool:
+        if isinstance(node, nodes.Name):
+            return node.name == "loop"
+        # The body of an inner loop has a `loop` of its own.
+        return any(map(reads, node.iter_child_nodes(exclude=("body",) if isinstance(node, nodes.For) else None)))
+
+    return loop.recursive or any(map(reads, loop.body))
+
+
+def outer_loops(trees: Trees) -> Iterator[nodes.For]:
+    """Yield the loops that run at most once, write straight to the output, and can skip an item unnoticed."""
+    named = Counter(name for tree in trees.values() for each in tree.find_all(_REFERENCES) for name in _files(each))
+    pending = [name for name in trees if not named[name]]
+    while pending:
+        statements = [node for node, _ in _top_level(trees[pending.pop()])]
+        is_silent = any(isinstance(node, nodes.Extends) for node in statements)
+        for node in statements:
+            if isinstance(node, nodes.Extends | nodes.Include):
+                pending += (name for name in _files(node) if named[name] == 1 and name in trees)
+            elif isinstance(node, nodes.For) and not (is_silent or node.else_ or reads_position(node)):
+                yield node
+
+
+class Dependencies:
+    """For each macro, block, file and top-level variable of a template, the names that it is made from."""
+
+    def __init__(self, trees: Trees) -> None:
+        self._sources: defaultdict[str, set[str]] = defaultdict(set)
+        for name, tree in trees.items():
+            self._sources[f"file {name}"] = _mentioned([tree])
+            for block in tree.find_all(nodes.Block):
+                self._sources[f"block {block.name}"] |= _mentioned([block])
+                self._sources["self"].add(f"block {block.name}")
+            for node, conditions in _top_level(tree):
+                for target, sources in _bindings(node):
+                    self._sources[target] |= sources | _mentioned(conditions)
+
+    def of_iteration(self, loop: nodes.For) -> frozenset[str]:
+        """Return all names that an iteration of an outer loop may read, directly or through others."""
+        found, pending = set[str](), _mentioned(loop.iter_child_nodes(only=("test", "body")))
+        while pending:
+            found.add(name := pending.pop())
+            pending |= self._sources[name] - found
+        return frozenset(found)
+
+
+def _top_level(
+    node: nodes.Node, conditions: tuple[nodes.Node, ...] = ()
+) -> Iterator[tuple[nodes.Node, tuple[nodes.Node, ...]]]:
+    """Yield the statements outside of loops, macros, blocks and captures, each with the conditions around it."""
+    if isinstance(node, nodes.If):
+        conditions = (*conditions, node.test, *(each.test for each in node.elif_))
+    for child in node.iter_child_nodes(only=("body", "elif_", "else_")):
+        yield child, conditions
+        if isinstance(child, nodes.If | nodes.With):
+            yield from _top_level(child, conditions)
+
+
+def _bindings(node: nodes.Node) -> Iterator[tuple[str, set[str]]]:
+    """Yield the names that a statement defines, each with those that it is made from."""
+    match node:
+        case nodes.Macro(name=target) | nodes.Import(target=target):
+            yield target, _mentioned([node])
+        case nodes.FromImport():
+            pairs = ((each, each) if isinstance(each, str) else each for each in node.names)
+            yield from ((alias, {name}) for name, alias in pairs)
+        case nodes.Assign() | nodes.AssignBlock():
+            yield from ((target, _mentioned([node])) for target in _mentioned([node.target]))
+        case nodes.With():
+            yield from ((target, _mentioned(node.values)) for target in _mentioned(node.targets))
+
+
+def _mentioned(roots: Iterable[nodes.Node]) -> set[str]:
+    found, pending = set[str](), list(roots)
+    while pending:
+        node = pending.pop()
+        pending += node.iter_child_nodes()
+        if isinstance(node, nodes.Name):
+            found.add(node.name)
+        elif isinstance(node, nodes.Block):
+            found.add(f"block {node.name}")
+        elif isinstance(node, _REFERENCES):
+            found.update(f"file {name}" for name in _files(node))
+    return found
+
+
+def _files(node: nodes.Node) -> list[str]:
+    """Return the names in an `extends`, `include` or `import`, which the engine only accepts as literals."""
+    given = getattr(node, "template")  # noqa: B009  the four kinds of node share no base class with it
+    return [each.value for each in (given, *given.find_all(nodes.Const)) if isinstance(each, nodes.Const)]
