@@ -53,6 +53,7 @@ SUPERVISORD = "/usr/bin/supervisord"
 """Debian's; NODE_SUPERVISORD names another one."""
 
 COLLECTOR = "logs"
+LOGS_FORMATS = ("text", "json")
 
 STABLE_ADDRESSES = "ROSTERD_POLICY__STABLE_ADDRESSES"
 FALSE = ("false", "f", "no", "n", "off", "0")
@@ -76,7 +77,10 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
 
     Raises:
         OSError: the path in the error cannot be written, or NODE_HOST does not resolve.
+        ValueError: LOGS_FORMAT is not known.
     """
+    if (logs_format := environ.get("LOGS_FORMAT") or "text") not in LOGS_FORMATS:
+        raise ValueError(f"LOGS_FORMAT is {logs_format!r}: write {' or '.join(LOGS_FORMATS)}")
     node = environ.get("NODE") or socket.gethostname()
     spool = Path(environ["NODE_SPOOL"]) / node
     for place in (Path(environ["NODE_LOGS"]), spool):
@@ -252,7 +256,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, _end)
     try:
         os.environ.update(prepare(os.environ))
-    except OSError as error:
+    except (OSError, ValueError) as error:
         sys.stderr.write(f"container: {error}\n")
         sys.exit(EXIT_CANNOT)
     program = os.environ.get("NODE_SUPERVISORD", SUPERVISORD)

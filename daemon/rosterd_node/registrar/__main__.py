@@ -8,6 +8,8 @@ import re
 import signal
 import socket
 import sys
+import threading
+import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -74,9 +76,15 @@ def _registrar(environ: Mapping[str, str]) -> Registrar:
     return Registrar(api, Agents(api, own["Image"], own["Config"]["Image"], key_file), place)
 
 
+def _log_crash(error: BaseException | None) -> None:
+    log("registrar.failed", "error", reason=str(error), exception="".join(traceback.format_exception(error)))
+
+
 def main() -> int:
     """Run the registrar. The exit code is 2 if its set-up is wrong."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    sys.excepthook = lambda _kind, error, _trace: _log_crash(error)
+    threading.excepthook = lambda crash: _log_crash(crash.exc_value)
     try:
         registrar = _registrar(os.environ)
     except (SetupError, OSError) as error:

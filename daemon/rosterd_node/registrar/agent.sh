@@ -1,4 +1,4 @@
-#!/bin/sh
+# shellcheck shell=sh
 # The first process of an agent's container, which shares the network namespace of an application's container.
 # Its files come as an archive on standard input.
 tar --extract --touch --directory=/run/node || exit

@@ -10,7 +10,7 @@ import socket
 import tarfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from docker.errors import APIError, DockerException, NotFound
 
@@ -113,9 +113,9 @@ class Agents:
         return str(created["Id"])
 
     def _start_with_input(self, agent: str, content: bytes) -> None:
-        attached = self.api.attach_socket(agent, params={"stdin": 1, "stream": 1})
+        attached: Any = self.api.attach_socket(agent, params={"stdin": 1, "stream": 1})
         connection = getattr(attached, "_sock", attached)  # without TLS, the library returns a file that only reads
-        with contextlib.closing(attached), contextlib.closing(connection):
+        with attached._response:  # noqa: SLF001  it owns the connection, and the library has no other way to it
             self.api.start(agent)
             connection.sendall(content)
             connection.shutdown(socket.SHUT_WR)
