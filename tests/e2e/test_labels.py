@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,22 +14,23 @@ from compose.containers.engine import Engine
 from compose.waiting import ask_until
 from tests.e2e.quick_start import WITHIN_S, QuickStart, build, build_app, failed, request
 
-SERVICES = [{"name": "app", "match": {"role": "${ROLE}"}, "wait_for_server_s": 30}]
+DECLARED = [{"hosts": ["shop"], "wait_for_server_s": 30}]
 CLUSTER = {"default": {"aliases": ["cluster"]}}
 PYTHON = ("/usr/bin/python3.13", "-S", "-c")
 PROJECT = {
     "services": {
         "app": {
             "image": "${IMAGE}",
-            "labels": ["rosterd.paths=/", "rosterd.prot=1"],
+            "labels": ["rosterd.hosts=shop", "rosterd.prot=1"],
             "healthcheck": {"test": ["CMD", *PYTHON, "open('/well')"], "interval": "1s", "retries": 1},
         },
-        "hidden": {"image": "${IMAGE}", "labels": ["rosterd.role=${ROLE}", "rosterd.enable=false"]},
-        "elsewhere": {"image": "${IMAGE}", "labels": ["rosterd.role=${ROLE}"], "networks": ["another"]},
+        "hidden": {"image": "${IMAGE}", "labels": ["rosterd.hosts=shop", "rosterd.enable=false"]},
+        "refused": {"image": "${IMAGE}", "labels": ["rosterd.hosts=bank"]},
+        "elsewhere": {"image": "${IMAGE}", "labels": ["rosterd.hosts=shop"], "networks": ["another"]},
         "balancer": {
             "image": "rosterd-balancer",
             "ports": ["${HTTP_PORT}:80"],
-            "environment": {"ROSTERD_SERVICES": json.dumps(SERVICES)},
+            "environment": {"ROSTERD_SERVICES": "[]", "ROSTERD_DECLARED": json.dumps(DECLARED)},
             "volumes": ["keys:/var/lib/cluster"],
             "networks": CLUSTER | {"another": {}},  # the default route leads to the first by name
         },
@@ -48,7 +50,6 @@ def shop(images: None, tmp_path: Path) -> Iterator[QuickStart]:  # noqa: ARG001 
     image = build("rosterd-test-exposing", "-", dockerfile=f"FROM {build_app('no-shell')}:1\nEXPOSE 8000 53/udp\n")
     (tmp_path / "project.json").write_text(json.dumps(PROJECT))
     made = QuickStart(tmp_path, image, Engine.find("rosterd").compose_command, tmp_path / "project.json")
-    made.environ["ROLE"] = f"{made.project}-app"
     yield made
     made.remove_all()
 
@@ -100,7 +101,7 @@ async def test_one_label_and_a_healthcheck(shop: QuickStart) -> None:
     # The second one answers HAProxy's check, and has never passed Docker's.
     await until_answering(shop, first)
     await reported(shop, "container.unhealthy", second)
-    assert [agent for agent in shop.agents() if "registrar" not in agent and first not in agent] == []
+    assert [agent for agent in shop.agents() if not re.search(f"registrar|refused|{first}", agent)] == []
     assert "rosterd.port" in (await reported(shop, "label.misspelt", first))["reason"]
     (elsewhere,) = await shop.containers("elsewhere")
     assert f"{shop.project}_default" in (await reported(shop, "container.elsewhere", elsewhere))["reason"]
@@ -131,4 +132,7 @@ async def test_one_label_and_a_healthcheck(shop: QuickStart) -> None:
         await shop.run(*rosterd, "ready", first)
         await until_answering(shop, first)
     assert failed(responses) == []
-    assert "[[declared]]" in (await reported(shop, "label.unused", first))["reason"]
+    (refused,) = await shop.containers("refused")
+    assert "[[declared]]" in (await reported(shop, "label.unused", refused))["reason"]
+    done = await shop.attempt("docker", "logs", *await shop.containers("registrar"))
+    assert (done.stdout.count("label.unused"), done.stderr) == (1, "")

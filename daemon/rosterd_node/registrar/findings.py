@@ -125,7 +125,7 @@ def of_addresses(running: Iterable[Container], members: Iterable[Member], networ
 
 def of_verdicts(member: Member, verdicts: Collection[Verdict]) -> Iterator[Finding]:
     """Yield a finding if none of these balancers has a service for the member, or the one that it declares."""
-    if any(verdict.services for verdict in verdicts):
+    if any(verdict.services or verdict.is_older for verdict in verdicts):
         return
     if not declaration.declares(member.tags) and any(key.startswith("state.") for key in member.tags):
         return  # a verdict leaves out the services in which the member is drained
@@ -133,7 +133,9 @@ def of_verdicts(member: Member, verdicts: Collection[Verdict]) -> Iterator[Findi
     if refusal := next((verdict.unhealthy for verdict in verdicts if verdict.unhealthy), ""):
         reason = f"no balancer has a service for it: {refusal}"
     elif declaration.declares(member.tags):
-        reason = f"no balancer has made the service {role} of its labels: {declaration.NOT_ALLOWED}"
+        reason = (
+            f"no balancer has made the service {role}: {declaration.NOT_ALLOWED}; see `rosterd explain {member.node}`"
+        )
     else:
         reason = f"no balancer has a service for the role {role}: add {PREFIX}hosts, or see `match` in their settings"
     yield Finding("label.unused", "warning", member.node, reason)

@@ -292,13 +292,13 @@ class Registrar:
         declared = f"/{member.tags.get('role')}" if declaration.declares(member.tags) else ""
         responses = self._query(f"-tag=role={BALANCER}", verdicts.QUERY, member.name + declared)
         given = [verdicts.verdict_in(response) for response in responses]
-        known = [verdict for verdict in given if not (verdict.unknown or verdict.is_older)]
-        run.ask_at = math.inf if known else time.monotonic() + 6 * ASK_AFTER_S
+        known = [verdict for verdict in given if not verdict.unknown]
+        run.ask_at = math.inf if known else time.monotonic() + ASK_AFTER_S
         if known:
             run.findings = [*run.findings, *findings.of_verdicts(member, known)]
 
     def _query(self, *arguments: str) -> list[str]:
-        reply = self._serf("query", "-format=json", "-no-ack", "-timeout=1s", *arguments)
+        reply = self._serf("query", "-format=json", "-no-ack", "-timeout=2s", *arguments)
         return list(json.loads(reply)["Responses"].values()) if reply else []
 
     def _serf(self, *arguments: str) -> str:

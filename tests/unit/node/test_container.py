@@ -54,6 +54,13 @@ class TestPrepare:
             **more,
         }
 
+    def test_unknown_format_of_logs_is_refused(self, tmp_path: Path) -> None:
+        with pytest.raises(ValueError, match="text or json"):
+            prepare(self.environ(tmp_path, LOGS_FORMAT="JSON"))
+
+    def test_seed_on_loopback_gives_no_address_to_advertise(self, tmp_path: Path) -> None:
+        assert prepare(self.environ(tmp_path, SERF_JOIN="127.0.0.1:7946"))["SERF_ADVERTISE"] == ""
+
     def test_missing_directory_and_keys_are_created(self, tmp_path: Path) -> None:
         """The keys can be read by their owner only, and no other file remains."""
         prepare(self.environ(tmp_path))
