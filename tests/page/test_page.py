@@ -113,7 +113,7 @@ class TestContent:
         stage.history = log = Log().join(["app-4", "app-5", "app-6"])
         chromium.look(stage.url)
         assert [text.partition(" ")[2] for text in chromium.texts("#changes > ol > li")] == [
-            "16:00:04 app: 3 servers joined 3 steps"
+            "16:00:04 app: 3 servers joined (3 steps)"
         ]
         chromium.element("#changes summary").click()
         chromium.element("#changes li li summary").click()

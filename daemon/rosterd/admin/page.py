@@ -107,6 +107,7 @@ def render(
         services=services,
         service_states=Counter(map(service_state, wording.worst_first(status["services"]))),
         more_services=more_services,
+        declared=sum(map(wording.is_declared, status["services"])),
         servers=sum(states_in(service).total() for service in status["services"]),
         search=search,
         limits={"services": MAX_SERVICES, "servers": MAX_SERVERS, "charted": MAX_CHARTED},

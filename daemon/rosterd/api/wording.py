@@ -97,6 +97,10 @@ def states_in(service: Json) -> Counter[str]:
     return states
 
 
+def is_declared(service: Json) -> bool:
+    return service.get("source") == "declared"
+
+
 def canary_of(service: Json) -> str:
     """Return the service that takes this one's requests while it has no healthy server; empty for no canary."""
     return (service.get("routing") or {}).get("canary_of") or ""
@@ -193,6 +197,7 @@ class ServiceLines:
     notes: tuple[str, ...]
     setup: str
     is_tcp: bool
+    is_declared: bool
     servers: tuple[ServerLine, ...]
     found: int
     more: int
@@ -214,11 +219,18 @@ class Search:
         return all(word in line.lower() for word in self.words)
 
     def finds_service(self, service: Json) -> bool:
-        name, rows = service["name"], (*service["servers"], *static_servers(service), *service["leaving"])
+        name, rows = _searched(service), (*service["servers"], *static_servers(service), *service["leaving"])
         return all(word in name.lower() for word in self.words) or any(self.finds(row, name) for row in rows)
 
 
 EVERYTHING = Search()
+
+
+def _searched(service: Json) -> str:
+    """Return the words by which a search finds a service, and with it all its servers."""
+    routing = service.get("routing") or {}
+    source = ["declared"] if is_declared(service) else []
+    return " ".join([service["name"], *routing.get("hosts", ()), *routing.get("paths", ()), *source])
 
 
 def service_lines(
@@ -231,7 +243,8 @@ def service_lines(
     def mood_of(row: Json) -> Mood:
         return Mood.OUT if "leaving_for_s" in row else Mood.WARN if row["name"] in ejected else state_of(row)[1]
 
-    candidates = (row for row in (*rows, *service["leaving"]) if search.finds(row, service["name"]))
+    words = _searched(service)
+    candidates = (row for row in (*rows, *service["leaving"]) if search.finds(row, words))
     found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
     states, static = states_in(service), {row["name"] for row in static_servers(service)}
     up = [row for row in rows if mood_of(row) is Mood.GOOD] if len(rows) == states.total() <= MAX_WITH_SHARES else []
@@ -250,10 +263,17 @@ def service_lines(
         notes=tuple(_service_notes(service)),
         setup=_setup(routing) if routing else "",
         is_tcp=routing is not None and _route(routing) == routing["bind"],
+        is_declared=is_declared(service),
         servers=lines,
         found=len(found),
         more=max(0, total - search.start - len(lines)),
     )
+
+
+def no_services(status: Json) -> str:
+    """Return what stands in place of the services. A ready balancer can be without any only if members declare them."""
+    how = " Members declare them with the tag hosts (label rosterd.hosts)."
+    return f"No services yet.{how if status['ready'] else ''}"
 
 
 def _route(routing: Json) -> str:
@@ -280,6 +300,8 @@ def _service_notes(service: Json) -> Iterator[str]:
         yield f"below min_servers = {service['min_servers']}"
     if is_switched(service) or has_only_canary_up(service):
         yield f"{service['canary']['name']} takes all requests"
+    if (left_s := service.get("forgotten_in_s")) is not None:
+        yield f"forgotten in {duration(left_s)}"
     if service.get("waiting"):
         yield f"{counted(service['waiting'], 'request')} waiting for a server"
     if service.get("check_interval_factor", 1) > 1:

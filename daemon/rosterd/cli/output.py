@@ -150,16 +150,21 @@ def server_table(
     `extra` are further columns for services only: their two header lines, and their cells by service. A server's
     note takes that room, and its address as much of it as `max_width` requires.
     """
-    header = ("SERVICE", "STATE", "SINCE", "WEIGHT", "FAILURES", "ACTIVE", "REQ/S")
+    if not status["services"]:
+        yield [(wording.no_services(status), "")]
+        return
+    title = "SERVICE *declared" if any(each.is_declared for each in services) else "SERVICE"
+    header = (title, "STATE", "SINCE", "WEIGHT", "FAILURES", "ACTIVE", "REQ/S")
     windows = ("  SERVER", "", "", "", wording.errors_window(status), "now", "1 s")
     rows: list[tuple[Sequence[str], str, str, Line | ServerLine]] = [
         (header, "dim", "dim", [*extra[0], ("ROUTE", "dim")]),
         (windows, "dim", "dim", [*extra[1], ("ADDRESS" if not extra[1] else "", "dim")]),
     ]
-    names = shortened((escaped(each.name) for each in services), max_name)
+    names = shortened((escaped(each.name) for each in services), max_name - 1)
     servers = shortened((escaped(one.name) for each in services for one in each.servers), max_name - 2)
     for each in services:
-        cells = names[escaped(each.name)], f"{each.state} {each.up}", "", "", each.errors, each.active, each.rate
+        name = names[escaped(each.name)] + ("*" if each.is_declared else "")
+        cells = name, f"{each.state} {each.up}", "", "", each.errors, each.active, each.rate
         rest = [*extra[2].get(each.name, ()), (escaped(", ".join((each.route, *each.notes))), "")]
         rows.append((cells, "bold", STYLES[each.mood], rest))
         for one in each.servers:

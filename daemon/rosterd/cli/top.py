@@ -172,9 +172,12 @@ def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Li
     services, left_out = _fitting(status["services"], room - 2)
     series = {each["name"]: each for each in traffic["services"]} if traffic else {}
     slot_s, bars = traffic["slot_s"] if traffic else 1, 30 if width >= WIDE else 10
+    degraded = {each["name"]: each["degraded"] for each in status["services"] if each.get("degraded")}
     cells: dict[str, Line] = {}
     for each in services:
         errors, mood, latency = wording.recent_figures(series.get(each.name), slot_s, is_tcp=each.is_tcp)
+        if each.name in degraded and each.name not in series:
+            errors, mood = f"{degraded[each.name]['error_ratio']:.0%}", Mood.WARN
         requests = series[each.name]["requests"][-wording.SPARKLINE_S // slot_s :] if each.name in series else []
         latency = wording.UNKNOWN if each.mood is Mood.BAD else latency
         style = STYLES[mood] if mood is Mood.WARN else ""

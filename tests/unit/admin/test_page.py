@@ -181,3 +181,15 @@ def test_page_has_a_table_of_all_balancers() -> None:
     assert "lb-2 differs from lb-1 in the servers of web, for 12 s" in text
     assert '<td role="cell" data-label="State">unreachable</td>' in text
     assert 'id="balancers"' not in render(quiet(), [], NOW)
+
+
+@pytest.mark.parametrize(
+    ("find", "expected"),
+    [("s150.example", ["s150"]), ("declared s19 web", ["s19", *(f"s19{n}" for n in range(10))]), ("declared own", [])],
+)
+def test_one_of_200_declared_services_is_found_by_its_host(find: str, expected: list[str]) -> None:
+    declared = (service(f"s{number}", server("web-1"), source="declared") for number in range(200))
+    status = quiet(service("own", server("web-1"), source="settings"), *declared)
+    tags = Tags(render(status, [], NOW, search=search_in({"find": find}))).found
+    assert [each["data-key"] for tag, each in tags if tag == "details" and "data-key" in each] == expected
+    assert sum(each.get("class") == "source" for _, each in tags) == len(expected)

@@ -71,7 +71,20 @@ class TestContent:
 
     def test_display_before_the_first_decision(self) -> None:
         """There are no services yet."""
-        assert "SERVER" in text(answer({**quiet(), "services": []}, ()))
+        assert text(answer({**quiet(), "ready": False, "services": []}, ())).endswith("\nNo services yet.")
+
+    def test_declared_services_are_marked_at_80_columns(self) -> None:
+        status = quiet(service("own", server("a")), service("shop", server("b"), source="declared"))
+        lines = text(answer(status, ()), 80, 24).splitlines()
+        assert lines[1].startswith("SERVICE *declared ")
+        assert [line.split()[0] for line in lines[3::2]] == ["own", "shop*"]
+
+    def test_degraded_service_without_a_history_shows_its_errors(self) -> None:
+        """Only the first 50 services have one."""
+        degraded = {"limit": 0.05, "requests": 200, "error_ratio": 0.83}
+        lines = text(answer(quiet(service("shop", server("a"), degraded=degraded)), ()), 80, 24).splitlines()
+        assert "service shop is degraded: 83% 5xx" in lines[0]
+        assert lines[4].split()[:6] == ["shop", "degraded", "1/1", "7", "40", "83%"]
 
 
 class TestRoom:
@@ -159,4 +172,4 @@ def test_long_names_can_be_told_apart_at_80_columns():
     servers = [server(f"a-long-project-name-app-{number}-8e603f") for number in (10, 11)]
     status = quiet(service("a-long-project-name-blue", *servers), service("a-long-project-name-green"))
     names = [line.split()[0] for line in text(answer(status, ()), 80, 24).splitlines()[-4:]]
-    assert names == ["…g-project-name-blue", "…ject-name-app-10…", "…ject-name-app-11…", "…-project-name-green"]
+    assert names == ["…-project-name-blue", "…ject-name-app-10…", "…ject-name-app-11…", "…project-name-green"]
