@@ -21,9 +21,6 @@ OPTIONS = ("strip_path", "check", "sticky", "protocol")
 
 TAGS = (*LISTS, *OPTIONS)
 
-NOT_ALLOWED = "its settings need a [[declared]] block that allows these hosts, and no other service may have the route"
-"""Why a balancer has no service for a valid declaration."""
-
 _Value = TypeVar("_Value")
 
 
@@ -71,6 +68,14 @@ def parse(tags: Mapping[str, str]) -> Declaration | None:
     if declaration.strip_path and not declaration.paths:
         raise DeclarationError("tag strip_path: there is no prefix to remove: add one, as in paths=/api")
     return declaration
+
+
+def not_made(role: str) -> str:
+    """Return the message for a declaration that no balancer has a service for."""
+    return (
+        f"no balancer has made the service {role}: their settings need a [[declared]] block that allows its hosts, and "
+        "their logs have `declaration.refused` with any other reason"
+    )
 
 
 def _read(tags: Mapping[str, str], tag: str, reader: Callable[[str], _Value]) -> _Value | None:

@@ -37,7 +37,7 @@ from rosterd_node.membership import (
 )
 from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
 from rosterd_node.tags import LISTS, parse_tags, require_room
-from rosterd_node.verdicts import NO_SERVICE, Verdict, not_back
+from rosterd_node.verdicts import NO_SERVICE, Verdict, has_no_service, not_back
 
 STATS_PORT = 1936
 KEY_BYTES = 32
@@ -236,7 +236,7 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
         return False
     problems = not_back(known, (), math.inf, drained=True)
     if problems == [NO_SERVICE] and declaration.declares(node.tags):
-        raise NotDoneError(f"no balancer has made a service {node.role}: {declaration.NOT_ALLOWED}")
+        raise NotDoneError(declaration.not_made(node.role))
     if problems == [NO_SERVICE]:
         raise NotDoneError(f"no service of the balancer takes the role {node.role}: see `match` in its settings")
     raise NotDoneError(f"{node.name} is not served, and has left again: {'; '.join(problems)}")
@@ -249,6 +249,8 @@ def _wait_for_traffic(node: Node, options: argparse.Namespace, began: float) -> 
         say("\n".join([f"{node.name} has joined, but is not in service on every balancer", *problems]))
     else:
         say(f"{node.name} gets requests, after {time.monotonic() - began:.1f} s")
+    if declaration.declares(node.tags) and has_no_service(machine.local_agent().verdicts(node.role)):
+        warn(declaration.not_made(node.role))
 
 
 def require_answer(address: str, port: int) -> None:

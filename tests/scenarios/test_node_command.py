@@ -74,6 +74,10 @@ def test_join_stores_a_valid_declaration_and_refuses_another(balancer: Balancer,
     shown = machine.join(balancer, "--dry-run", "--hosts=a.test,b.test", "--hosts=*.c.test", "--paths=/api,/a=b")
     assert json.dumps({"hosts": "a.test,b.test,*.c.test", "paths": "/api,/a=b"}) in shown
     assert "warning" in machine.join(balancer, "--dry-run", "--tag=paths=C:")
+    # This balancer has no [[declared]] block, and serves the node by its role.
+    assert "warning: no balancer has made the service backend" in machine.join(balancer, "--hosts=a.test")
+    assert "hosts=a.test\n" in machine.run("tag")
+    machine.run("leave", "--force")
 
 
 def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachine) -> None:

@@ -129,13 +129,11 @@ def of_verdicts(member: Member, verdicts: Collection[Verdict]) -> Iterator[Findi
         return
     if not declaration.declares(member.tags) and any(key.startswith("state.") for key in member.tags):
         return  # a verdict leaves out the services in which the member is drained
-    role = member.tags.get("role")
+    role = member.tags.get("role", "")
     if refusal := next((verdict.unhealthy for verdict in verdicts if verdict.unhealthy), ""):
         reason = f"no balancer has a service for it: {refusal}"
     elif declaration.declares(member.tags):
-        reason = (
-            f"no balancer has made the service {role}: {declaration.NOT_ALLOWED}; see `rosterd explain {member.node}`"
-        )
+        reason = declaration.not_made(role)
     else:
         reason = f"no balancer has a service for the role {role}: add {PREFIX}hosts, or see `match` in their settings"
     yield Finding("label.unused", "warning", member.node, reason)
