@@ -11,7 +11,6 @@ import sys
 import threading
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import psutil
 import pytest
@@ -20,10 +19,8 @@ from compose.local.cluster import HOME
 from rosterd_node import log_relay, state_handler
 from tests.support.frozen import freeze
 from tests.support.loopback import free_address
+from tests.support.polling import until
 from tests.support.serf_agent import SerfAgent
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 TIMEOUT_S = 60.0
 POLL_S = 0.01
@@ -42,14 +39,6 @@ def spawn(module: str, *arguments: str, **environ: str) -> subprocess.Popen[byte
     )
 
 
-def wait(condition: Callable[[], bool]) -> None:
-    """Wait until a condition holds, at most `TIMEOUT_S`."""
-    give_up_at = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < give_up_at
-        time.sleep(0.01)
-
-
 def test_syslog_receiver_writes_a_line_for_each_datagram(tmp_path: Path) -> None:
     """It replaces the socket that an earlier process has left behind."""
     path, file = tmp_path / "log.sock", tmp_path / "access.log"
@@ -60,10 +49,10 @@ def test_syslog_receiver_writes_a_line_for_each_datagram(tmp_path: Path) -> None
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender,
     ):
         try:
-            wait(file.exists)
+            until(file.exists, "the file")
             for number in range(3):
                 sender.sendto(b"<134>Nov 22 22:10:00 haproxy[1]: request %d" % number, str(path))
-            wait(lambda: file.read_text().count("\n") == 3)
+            until(lambda: file.read_text().count("\n") == 3, "three lines")
         finally:
             process.kill()
 
@@ -79,7 +68,7 @@ def test_syslog_receiver_writes_all_received_datagrams_before_it_ends(tmp_path: 
         spawn("syslog_receiver", str(path), str(file)) as process,
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender,
     ):
-        wait(file.exists)
+        until(file.exists, "the file")
         freeze(process.pid)
         for number in range(3):
             sender.sendto(b"request %d" % number, str(path))
@@ -197,7 +186,7 @@ def test_agent_starts_when_its_service_accepts_connections(tmp_path: Path) -> No
             "PATH": f"{program.parent}:{os.environ['PATH']}",
         }
         with spawn("serf_agent", **environ) as process:
-            wait((tmp_path / "serf.json").exists)
+            until((tmp_path / "serf.json").exists, "the agent's settings")
             time.sleep(0.2)
             assert process.poll() is None
             service.listen()
@@ -384,7 +373,7 @@ def test_container_that_is_stopped_while_its_supervisor_starts_ends_at_once(tmp_
     command = ["unshare", "--pid", "--fork", "--kill-child", sys.executable, "-m", "rosterd_node.container"]
     with subprocess.Popen([*command, str(definition)], cwd=HOME, env=environ) as engine:
         try:
-            wait(lambda: reader_of(definition) is not None)
+            until(lambda: reader_of(definition) is not None, "a reader")
             (first,) = psutil.Process(engine.pid).children()
             first.terminate()
             assert engine.wait(TIMEOUT_S) == 0

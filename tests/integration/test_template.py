@@ -7,7 +7,7 @@ import contextlib
 import re
 import socket
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -28,6 +28,7 @@ from rosterd.reconcile.planning.diff import compare
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from tests.support.frozen import freeze
 from tests.support.haproxy_process import BINARY, HAProxyProcess
+from tests.support.load import load_in_a_task
 from tests.support.loopback import free_address, free_port
 from tests.support.rendering import compile_template, render
 from tests.support.web_server import WebServer
@@ -413,16 +414,9 @@ async def test_request_of_a_client_that_left_goes_to_no_other_server(balancer: B
 # --- helpers ----------------------------------------------------------------------------------------------------
 
 
-@contextlib.asynccontextmanager
-async def loaded(balancer: Balancer, rate: float) -> AsyncIterator[Load]:
+def loaded(balancer: Balancer, rate: float) -> contextlib.AbstractAsyncContextManager[Load]:
     """Send requests meanwhile, for ten seconds at most."""
-    load = Load(LoadPlan(balancer.haproxy.address, balancer.haproxy.port, rate=rate, longest_s=10.0))
-    running = asyncio.create_task(load.run())
-    try:
-        yield load
-    finally:
-        load.stop()
-        await running
+    return load_in_a_task(LoadPlan(balancer.haproxy.address, balancer.haproxy.port, rate=rate, longest_s=10.0))
 
 
 async def until_counted(haproxy: HAProxySocket, question: str, text: str, count: int) -> None:

@@ -12,18 +12,19 @@ from __future__ import annotations
 import base64
 import os
 import shutil
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
+
+from tests.support.polling import until
 
 T = TypeVar("T")
 
@@ -126,16 +127,15 @@ class Browser:
 
     def until(self, condition: Callable[[Browser], T], what: str, within: float = WITHIN_S) -> T:
         """Evaluate the condition until it is true, and return its result."""
-        give_up_at = time.monotonic() + within
-        while True:
+
+        def evaluated() -> T | None:
             try:
-                if found := condition(self):
-                    return found
+                return condition(self)
             except StaleElementReferenceException:  # the page was updated during the evaluation
-                pass
-            if time.monotonic() > give_up_at:
-                raise TimeoutError(f"waited {within:g} s for {what}; the page has the text:\n{self.text()}")
-            time.sleep(POLL_S)
+                return None
+
+        found = until(evaluated, what, within, details=lambda: f"the page has the text:\n{self.text()}", every_s=POLL_S)
+        return cast("T", found)
 
     def roles(self) -> list[tuple[str, str]]:
         """Return role and name of each element that a screen reader finds, in order."""
