@@ -231,7 +231,7 @@ def _meaning(field: Schema) -> str:
 
 def metrics_page() -> str:
     """Return the content of `docs/metrics.md`."""
-    current = MetricsCollector(Metrics(), overview_of(at_work()), ()).collect()
+    current = MetricsCollector(Metrics(), overview_of(at_work()), (), {("nodes", "allow"): 1}).collect()
     families = sorted(compat.with_old_metrics(current), key=_metric_name)
     return METRICS_OPENING + "".join(map(_metric_row, families))
 

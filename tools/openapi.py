@@ -117,6 +117,12 @@ _WHAT_IF: Final = {
     "description": "Another value for a setting of policy or services, such as policy.hold_s=10.",
     "schema": {"type": "string"},
 }
+_CLIENT: Final = {
+    "in": "query",
+    "name": "client",
+    "description": "The address of a client, for the rule `allow` of the service that a URL reaches.",
+    "schema": {"type": "string"},
+}
 _KNOWN: Final = {
     "in": "header",
     "name": "If-None-Match",
@@ -224,8 +230,8 @@ def _of_tables(shapes: dict[str, Any]) -> dict[str, Any]:
         "/v1/explain": _get(
             "Why a node gets traffic, or does not: every stage from gossip to the health check.",
             _said("The stages; also for a name that no member has.", _JSON, shapes["/v1/explain"]),
-            parameters=[_NODE, _WHAT_IF],
-            others={"400": {"description": "The request names no node, or `if` has no valid setting and value."}},
+            parameters=[_NODE, _WHAT_IF, _CLIENT],
+            others={"400": {"description": "The request names no node, or `if` or `client` is invalid."}},
         ),
         "/explain": _get(
             "The same as /v1/explain, for operators.",

@@ -64,3 +64,8 @@ def _unescaped(match: re.Match[str]) -> str:
     if backslash:
         return "\\"
     return chr(0xDC00 + int(byte, 16)) if byte else chr(int(short or long, 16))
+
+
+def without_hashes(text: str) -> str:
+    """Return lines of a configuration, or a message about them, without the password hashes of crypt(3)."""
+    return re.sub(r"\$(?:2[abxy]|[156y])\$[./$=A-Za-z0-9]+", "(hash)", text)

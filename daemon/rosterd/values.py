@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from functools import cache
-from ipaddress import ip_address
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Annotated, Any, Final, get_args
 
@@ -247,6 +247,24 @@ def _loopback(value: str) -> str:
 
 LoopbackBind = Annotated[Word, AfterValidator(_loopback)]
 """`address:port` on loopback."""
+
+
+def _network(value: object) -> IPv4Network | IPv6Network:
+    text = str(value).strip()
+    try:
+        network = ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError(f"{text[:80]!r} is not an address or a network, such as 10.0.0.5 or 10.0.0.0/8") from None
+    if "%" in text:
+        raise ValueError(f"{text[:80]!r} has a zone: leave out the % and what follows it")
+    if ip_interface(text).ip != network.network_address:
+        raise ValueError(f"{text} is ambiguous: write the network, {network}, or the address alone")
+    if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
+        raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
+    return network
+
+
+Networks = tuple[Annotated[IPv4Network | IPv6Network, BeforeValidator(_network)], ...]
 
 
 def as_clients_send(value: str) -> str:

@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from platform import python_version
 from typing import TypeAlias
 
 from prometheus_client import Metric, ProcessCollector
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
@@ -26,6 +26,7 @@ from rosterd.api.status import first_to_expire
 from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker
+from rosterd.proxy.runtime_api.refusals import Refusals
 from rosterd.reconcile.report import Report
 from rosterd.services.canaries import stand_ins
 from rosterd.telemetry.metrics import Metrics
@@ -53,6 +54,7 @@ class MetricsCollector:
     metrics: Metrics
     overview: Overview
     old_workers: OldWorkers
+    refusals: Refusals = field(default_factory=dict)
 
     def collect(self) -> Iterator[Metric]:
         yield from self.metrics.registry.collect()
@@ -89,6 +91,7 @@ class MetricsCollector:
             intervals,
             "service",
         )
+        yield _refused(self.refusals)
         yield from _zones(report)
         yield from _certificates(report)
         yield from _set_aside(report)
@@ -157,6 +160,14 @@ def _old_workers(report: Report, workers: Sequence[OldWorker]) -> Iterator[Metri
     yield _plain("haproxy_old_workers", "Old workers of HAProxy that still finish their connections.", len(workers))
     held = _by_service(report, (session.service for worker in workers for session in worker.sessions or ()))
     yield _gauge("haproxy_old_sessions", "Requests and connections that old workers still serve.", held, "service")
+
+
+def _refused(refusals: Refusals) -> Metric:
+    text = "Requests that a rule refused, since the last reload: allow, basic_auth, rate_limit, maintenance, ambiguous."
+    family = CounterMetricFamily("rosterd_requests_refused", text, labels=("service", "rule"))
+    for key, count in refusals.items():
+        family.add_metric(key, count)
+    return family
 
 
 def _certificates(report: Report) -> Iterator[Metric]:

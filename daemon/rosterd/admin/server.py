@@ -15,6 +15,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from importlib.resources import files
+from ipaddress import ip_address
 from typing import TypeVar
 
 from aiohttp import HttpVersion11, web
@@ -52,6 +53,7 @@ from rosterd.api.status import ready_answer
 from rosterd.errors import SerfError, SettingsError
 from rosterd.escaping import MAX_NAME_BYTES, escaped
 from rosterd.paths import UNIX_PREFIX
+from rosterd.proxy.runtime_api.refusals import Refusals
 from rosterd.settings import split_host_port
 from rosterd.system.event_loop import in_slices
 
@@ -97,7 +99,7 @@ class SharedResponses:
         self.page = self._cached(self._of_haproxy, self._page)
         self.traffic = self._cached(_nothing, self._traffic)
         self.metrics = {
-            form: self._cached(sources.old_workers, partial(self._metrics, form)) for form in FORMATS.values()
+            form: self._cached(self._for_metrics, partial(self._metrics, form)) for form in FORMATS.values()
         }
         self.tables = (
             TableRoute(
@@ -149,8 +151,11 @@ class SharedResponses:
     async def _traffic(self, _: None) -> Tagged:
         return tagged(traffic_answer(self._sources.traffic_history, time.monotonic()), TrafficHistory)
 
-    async def _metrics(self, form: Format, old_workers: OldWorkers) -> bytes:
-        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), old_workers)
+    async def _for_metrics(self) -> tuple[OldWorkers, Refusals]:
+        return await asyncio.gather(self._sources.old_workers(), self._sources.refusals())
+
+    async def _metrics(self, form: Format, of_haproxy: tuple[OldWorkers, Refusals]) -> bytes:
+        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), *of_haproxy)
         return form.encode(Collected(await in_slices(compat.with_old_metrics(collector.collect()))))
 
 
@@ -254,8 +259,12 @@ def _explain_routes(sources: DataSources, throttle: Throttle) -> list[web.RouteD
         if not (node := request.query.get("node")):
             raise web.HTTPBadRequest(text=f"name the node: {request.path}?node=NAME\n")
         name = escaped(node[:MAX_NAME])
+        try:
+            client = ip_address(given) if (given := request.query.get("client")) else None
+        except ValueError:
+            raise web.HTTPBadRequest(text="client is not an IP address: write one such as 192.0.2.1\n") from None
         report = sources.report()
-        return await throttle.run_in_thread(lambda: explanation(report, name, what_if))
+        return await throttle.run_in_thread(lambda: explanation(report, name, what_if, client))
 
     async def as_json(request: web.Request) -> web.Response:
         try:

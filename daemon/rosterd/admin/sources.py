@@ -28,6 +28,7 @@ from rosterd.errors import ProxyError, SerfError
 from rosterd.model.member import BalancerState
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, OldWorker, by_master, connections_in, sessions_in
+from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, Refusals, refusals_in
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, SHOW_TRAFFIC, Reading, TrafficAnswer, traffic_of
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.report import Report
@@ -37,6 +38,17 @@ from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 
 log = structlog.get_logger(__name__)
+
+
+async def _no_refusals() -> Refusals:
+    return {}
+
+
+async def read_refusals(proxy: ProxySettings) -> Refusals:
+    try:
+        return refusals_in(await HAProxySocket(proxy.runtime_socket, ANSWER_WITHIN_S).ask(SHOW_REFUSED))
+    except ProxyError:
+        return {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +69,7 @@ class DataSources:
     traffic_of: Callable[[Collection[int]], Awaitable[Reading]]
     old_workers: Callable[[], Awaitable[tuple[OldWorker, ...] | None]]
     balancers: Callable[[], Awaitable[Mapping[str, BalancerState]]]
+    refusals: Callable[[], Awaitable[Refusals]] = _no_refusals
     traffic_history: TrafficHistory = field(default_factory=TrafficHistory)
     error_watch: ErrorWatch = field(default_factory=ErrorWatch)
 

@@ -16,10 +16,11 @@ from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
+from rosterd.api.explain_rules import redirect_of, verdicts
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
-from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, Server, Status
+from rosterd.model import Address, AdminState, Entry, Member, Quarantined, RunningServer, Server, Status
 from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
@@ -298,7 +299,7 @@ MAX_MEMBERS = 300
 """Maximum number of members in the explanation of a service."""
 
 
-def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanation:
+def explanation(report: Report, name: str, what_if: str = "", client: Address | None = None) -> schema.Explanation:
     """Return why the node with this Serf name, or this tag `node`, or a whole service, gets traffic or does not.
 
     `what_if` is another value for a setting, such as `policy.hold_s=10`: then the answer is what would be decided.
@@ -312,7 +313,7 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
     if entry is None and any(service.name == name for service in report.services):
         return _service_explanation(report, name, what_if)
     if entry is None and _is_url(report, name):
-        return _url_explanation(report, name, what_if)
+        return _url_explanation(report, name, what_if, client)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
     return {
@@ -328,12 +329,12 @@ def explanation(report: Report, name: str, what_if: str = "") -> schema.Explanat
 
 def _is_url(report: Report, name: str) -> bool:
     """A bare name counts only if `hosts` has it literally: one that matches a wildcard may be a missing member."""
-    hosts = {host.lower() for service in report.services for host in service.hosts}
+    hosts = {host.lower() for service in report.services for host in (*service.hosts, *service.redirect_from)}
     return bool(re.match(r"(?i)https?://|[\w.:-]*/", name)) or name.lower().partition(":")[0] in hosts
 
 
-def _url_explanation(report: Report, url: str, what_if: str) -> schema.Explanation:
-    stages = list(_stages_of_url(report, url, _would_serve if what_if else serving_in))
+def _url_explanation(report: Report, url: str, what_if: str, client: Address | None) -> schema.Explanation:
+    stages = list(_stages_of_url(report, url, client, _would_serve if what_if else serving_in))
     is_stopped = any(stage.setting == "acme.enabled" and not stage.holds for stage in stages)
     reaches = [stage.service for stage in stages if stage.name == "servers" and stage.holds and not is_stopped]
     return {
@@ -347,14 +348,21 @@ def _url_explanation(report: Report, url: str, what_if: str) -> schema.Explanati
     }
 
 
-def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], frozenset[str]]) -> Iterator[Stage]:
-    """Yield the route of a URL, the path that servers get, the canary's share, and the servers that are left."""
+def _stages_of_url(
+    report: Report, url: str, client: Address | None, serving: Callable[[Report, str], frozenset[str]]
+) -> Iterator[Stage]:
+    """Yield the redirects of a URL, its route, the rules of its service, and the path that servers get."""
     try:
         parts = urlsplit(url if re.match(r"(?i)https?://", url) else f"//{url}")
         host, path = as_clients_send(parts.hostname or ""), quote(parts.path, safe=punctuation) or "/"
     except ValueError as error:
         yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
+    if moved := redirect_of(report, host, path):
+        host = moved.hosts[0]
+        yield _passes(
+            "redirect", f"clients get one 301 to {host}, where the next stages apply", setting="services.redirect_from"
+        )
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
     of_acme = acme_stages(report.acme, parts.scheme, host, path)
     yield from (Stage(name=name, holds=holds, text=text, setting="acme.enabled") for name, holds, text in of_acme)
@@ -373,9 +381,18 @@ def _stages_of_url(report: Report, url: str, serving: Callable[[Report, str], fr
         yield _passes("route", "no route matches, and this is the default service", service=name)
     else:
         yield _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)
+    for key, text, remedy in verdicts(report, service, host, path, client):
+        yield Stage(name="rule", holds=not remedy, text=text, remedy=remedy, setting=f"services.{key}", service=name)
+        if remedy:
+            return
     if route.path and service.strip_path:
         text = f"servers get {path.removeprefix(route.path) or '/'}, with X-Forwarded-Prefix: {route.path}"
         yield _passes("path", text, setting="services.strip_path", service=name)
+    yield from _stages_of_servers(report, name, serving)
+
+
+def _stages_of_servers(report: Report, name: str, serving: Callable[[Report, str], frozenset[str]]) -> Iterator[Stage]:
+    """Yield the canary's share, and the servers that are left."""
     shares = {name: 100.0}
     for canary in (each for each in report.services if each.canary_of == name):
         is_up = bool(serving(report, canary.name))

@@ -725,6 +725,8 @@ class Service(Traffic):
     `proxy.max_checks_per_s`: 1, 2, 4 and so on."""
     states: ServerStates
     """Number of discovered servers, by state."""
+    maintenance: bool
+    """Whether all its requests get the maintenance page, by `services.maintenance` or `rosterd maint --service`."""
     degraded: Degraded | None
     """Null unless too many of its requests get a 5xx response."""
     zone: Zone | None

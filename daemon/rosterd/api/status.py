@@ -198,6 +198,7 @@ def _service(
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
         "states": states,
+        "maintenance": bool(settings and settings.maintenance) or service in report.in_maintenance,
         "degraded": _degraded(known.degraded.get(service), settings) if settings and serving else None,
         "zone": _zone(weights),
         "ejected": _ejected(report, weights) if weights else [],

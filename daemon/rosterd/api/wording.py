@@ -148,6 +148,8 @@ def service_state(service: Json) -> tuple[str, Mood]:
     states = states_in(service)
     if is_down(service):
         return "down", Mood.BAD
+    if service.get("maintenance"):
+        return "maintenance", Mood.WARN
     limited = any(map(service.get, ("degraded", "ejected", "checks_ignored"))) or has_too_few(service)
     if states["down"] or limited or has_only_static_up(service) or has_only_canary_up(service):
         return "degraded", Mood.WARN
@@ -294,6 +296,8 @@ def _setup(routing: Json) -> str:
 
 
 def _service_notes(service: Json) -> Iterator[str]:
+    if service.get("maintenance"):
+        yield "in maintenance: every request gets 503"
     if degraded := service.get("degraded"):
         yield f"{degraded['error_ratio']:.0%} of the last {degraded['requests']:,} requests got a 5xx response"
     if has_too_few(service) and not is_down(service):

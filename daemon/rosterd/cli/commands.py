@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import partial
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -172,6 +173,8 @@ _members = click.option(
     help="Output of `rosterd members --json` or `serf members -format=json`; - is standard input",
 )
 _nodes = click.argument("names", metavar="NODE[/SERVICE]...", nargs=-1, required=True)
+_nodes_or_none = click.argument("names", metavar="[NODE[/SERVICE]]...", nargs=-1)
+_whole_service = click.option("--service", metavar="NAME", help="Instead of nodes: a whole HTTP service")
 _node_timeout = _seconds(
     "--timeout", type=_Seconds(0.1, MAX_RESPONSE_S), default=RESPONSE_S, help="Time for the nodes to respond"
 )
@@ -242,17 +245,19 @@ def top(*, settings: Path | None, interval: float, count: int | None) -> int:
 @click.option(
     "--if", "what_if", metavar="KEY=VALUE", default="", help="Decide with another setting, such as policy.hold_s=10"
 )
+@click.option("--client", metavar="ADDRESS", type=ip_address, help="For a URL: the address of the client")
 @_json
-def explain(*, node: str, settings: Path | None, what_if: str, as_json: bool) -> int:
+def explain(*, node: str, settings: Path | None, what_if: str, client: object, as_json: bool) -> int:
     """Show each condition that NODE must meet to get traffic, and which one fails. Exit code 1 if it gets none.
 
     NODE is a node's tag `node` or its Serf name. For the name of a service, show which of its members get traffic; exit
     code 1 if they are fewer than its `min_servers`. For a URL, such as https://www.example.org/api or /api, show which
-    service it reaches and why; exit code 1 if it reaches no server.
+    service it reaches, why, and what its rules do; exit code 1 if it reaches no server.
     """
     from rosterd.cli import output, queries
 
-    return queries.explain(settings, node, what_if, output.print_json if as_json else output.print_explanation)
+    show = output.print_json if as_json else output.print_explanation
+    return queries.explain(settings, node, what_if, show, str(client or ""))
 
 
 @app.listed(INSPECT, "List the members of the cluster.", click.Command)
@@ -323,6 +328,11 @@ def version(*, settings: Path | None, running: bool, as_json: bool) -> int:
     return 0
 
 
+def _require_nodes_or_service(names: tuple[str, ...], service: str | None) -> None:
+    if bool(names) == (service is not None):
+        raise click.UsageError("name either nodes or --service; a node in one service is NODE/SERVICE")
+
+
 def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
     """Return the time for the nodes to respond, and the time to wait for the balancers."""
     return min(timeout or RESPONSE_S, MAX_RESPONSE_S), (timeout or WAIT_S) if wait == NO_SECONDS else wait
@@ -368,22 +378,34 @@ def drain(
     return 0
 
 
-@app.listed(DEPLOY, "Put nodes into maintenance.", click.Command)
-@_nodes
+@app.listed(DEPLOY, "Put nodes or a service into maintenance.", click.Command)
+@_nodes_or_none
+@_whole_service
 @_settings
 @_node_timeout
 @_reason
 @_force
 @_json
 def maint(
-    *, names: tuple[str, ...], settings: Path | None, timeout: float, reason: str, force: bool, as_json: bool
+    *,
+    names: tuple[str, ...],
+    service: str | None,
+    settings: Path | None,
+    timeout: float,
+    reason: str,
+    force: bool,
+    as_json: bool,
 ) -> int:
     """Put nodes into maintenance on every balancer, by setting their tag `state=maint`: no requests, no health checks.
 
-    NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes it in one service only.
+    NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes it in one service only. With `--service`, every
+    balancer responds to all requests of that service with its maintenance page, until `rosterd ready --service`.
     """
-    from rosterd.cli import nodes, output
+    from rosterd.cli import maintenance, nodes, output
 
+    _require_nodes_or_service(names, service)
+    if service is not None:
+        return maintenance.switch(settings, service, timeout, reason, on=True, as_json=as_json)
     if not force:
         nodes.refuse_unknown_services(settings, names)
         nodes.refuse_last(settings, names)
@@ -392,8 +414,9 @@ def maint(
     return 0
 
 
-@app.listed(DEPLOY, "Return nodes to service.", _WaitCommand)
-@_nodes
+@app.listed(DEPLOY, "Return nodes to service, or end a maintenance.", _WaitCommand)
+@_nodes_or_none
+@_whole_service
 @_settings
 @_timeout
 @_wait
@@ -411,6 +434,7 @@ def maint(
 def ready(
     *,
     names: tuple[str, ...],
+    service: str | None,
     settings: Path | None,
     timeout: float | None,
     wait: float,
@@ -423,11 +447,16 @@ def ready(
 
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes one service only. With `--wait`, return when
     the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
-    slow start is over. Its time is added to the wait.
+    slow start is over. Its time is added to the wait. With `--service`, end the maintenance of that service.
     """
-    from rosterd.cli import nodes, output
+    from rosterd.cli import maintenance, nodes, output
 
     response_s, wait_s = _timeouts(timeout, wait)
+    _require_nodes_or_service(names, service)
+    if service is not None:
+        if wait_s or watch_s or skipped:
+            raise click.UsageError("--wait, --watch and --skip-balancer are for nodes: --service always waits")
+        return maintenance.switch(settings, service, response_s, reason, on=False, as_json=as_json)
     if watch_s and not wait_s:
         raise click.UsageError("--watch needs --wait")
     show = output.print_json if as_json else output.print_states

@@ -37,6 +37,7 @@ from rosterd.config.last_good import check_state_dir
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
+from rosterd.config.rule_files import with_rule_files
 from rosterd.config.template_engine import ignored_lines
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service
@@ -110,7 +111,7 @@ async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Re
         for name in read_within(partial(sources.old_names, text)):
             click.echo(f"rosterd: warning: {name}", err=True)
         read_within(partial(check_state_dir, loaded.proxy.state_dir))
-    return await renderer.revision(loaded, text.template())
+    return await renderer.revision(with_rule_files(loaded), text.template())
 
 
 def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
@@ -146,7 +147,7 @@ async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mappin
 
 
 def _hosts(loaded: Settings) -> Iterator[str]:
-    return (host.lower() for service in loaded.services for host in service.hosts)
+    return (host.lower() for service in loaded.services for host in (*service.hosts, *service.redirect_from))
 
 
 def with_shares(
@@ -277,7 +278,8 @@ def _refuse_moved_servers(revision: ConfigRevision, table: Table, status: Mappin
 def _beside_others(revision: ConfigRevision, table: Table, status: Mapping[str, Any]) -> ConfigRevision:
     """Return the revision with the balancers of the table; a file of members does not say which one is this."""
     own = status.get("agent", {}).get("address")
-    return revision.beside(table, ip_address(own) if own else None)
+    closed = frozenset(each["name"] for each in status.get("services", ()) if each.get("maintenance"))
+    return revision.beside(table, ip_address(own) if own else None).closing(closed)
 
 
 def _with_declared(revision: ConfigRevision, table: Table, view: PolicyInput, *, remembers: bool) -> ConfigRevision:

@@ -132,9 +132,9 @@ def _path(path: str, parameters: Mapping[str, str]) -> str:
     return f"{path}?{urlencode(given)}" if given else path
 
 
-def explain(settings_file: Path | None, node: str, what_if: str, show: Show) -> int:
+def explain(settings_file: Path | None, node: str, what_if: str, show: Show, client: str = "") -> int:
     """Show why a node gets traffic or does not; return 1 if it does not. `what_if` is another setting, or empty."""
-    response = ask_daemon(settings_file, _path("/v1/explain", {"node": node, "if": what_if}))
+    response = ask_daemon(settings_file, _path("/v1/explain", {"node": node, "if": what_if, "client": client}))
     show(response)
     return 0 if response["gets_traffic"] else 1
 

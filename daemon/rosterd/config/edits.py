@@ -25,6 +25,7 @@ from rosterd.compat import OldName
 from rosterd.config.files import Sources, TemplateFiles
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
+from rosterd.config.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
@@ -265,6 +266,8 @@ class Edits:
         """Read all files and update the watched ones; this runs in a thread."""
         text, settings = self._sources.template_files(), self._read_settings()
         files = self._files_of(text)
+        if isinstance(settings, Settings):
+            files, settings = tuple(dict.fromkeys((*files, *rule_files(settings)))), with_rule_files_or_error(settings)
         self._follow(files)
         return _Read(text, settings, states_of_files(files), self._sources.old_names(text))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from rosterd.config.ignored_settings import ignored_settings
+from rosterd.config.access_check import check_access_rules
 from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
@@ -31,7 +31,6 @@ from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
 from rosterd.services.blocks import DeclaredService
-from rosterd.services.keys import Duty
 from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
@@ -96,6 +95,8 @@ class ConfigRevision:
     """True if the effective weights of some service follow its servers' health."""
     balancers: Balancers = field(default=UNKNOWN, compare=False)
     """The balancers that the template's variables have."""
+    in_maintenance: frozenset[str] = field(default=frozenset(), compare=False)
+    """The services that `rosterd maint --service` has closed."""
 
     @classmethod
     def of(
@@ -107,6 +108,7 @@ class ConfigRevision:
         """
         trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.trial_services
         structure = structure_digest(template, trial)
+        check_access_rules(template, settings, trial.empty)
         empty, sampled = trial.empty_sections, trial.sampled_sections
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
@@ -115,7 +117,7 @@ class ConfigRevision:
             template,
             structure,
             binds=frozenset(settings.binds()),
-            broken_rules=(*broken, *ignored_settings(template, settings, Duty.MUST)),
+            broken_rules=broken,
             section_names=frozenset(each.head.name for each in empty) - {""},
             may_name_balancers=template.may_name_balancers,
             findings=_Findings(
@@ -173,8 +175,9 @@ class ConfigRevision:
         return self.with_services(ServiceTable.of(self.settings.services, Source(self.findings.samples)))
 
     def has_surroundings_of(self, other: ConfigRevision) -> bool:
-        """True if both have the same services and balancers."""
-        return self.table is other.table and self.balancers == other.balancers
+        """True if both have the same services, balancers and maintenance."""
+        is_same = (self.balancers, self.in_maintenance) == (other.balancers, other.in_maintenance)
+        return is_same and self.table is other.table
 
     def _tried_as(self, service: ServiceSettings) -> str:
         return self.findings.samples[service.block].name if isinstance(service, DeclaredService) else service.name
@@ -190,6 +193,10 @@ class ConfigRevision:
             return self
         known = replace(self.without_servers, balancer=balancers.this, balancers=balancers.others)
         return replace(self, without_servers=known, balancers=balancers)
+
+    def closing(self, services: frozenset[str]) -> ConfigRevision:
+        """Return the same revision with these services in maintenance."""
+        return self if services == self.in_maintenance else replace(self, in_maintenance=services)
 
     def check_rules(self) -> None:
         """Raise `TemplateError` with a sentence for each rule that the template breaks."""
@@ -215,7 +222,7 @@ class ConfigRevision:
     def with_comments(self, config: str, backends: Iterable[Backend]) -> str:
         """Return the configuration with the entries of the map and the factors of the check intervals."""
         path = str(self.without_servers.proxy.hosts_file)
-        return with_factors(with_hosts(config, path, self.services, self.table.fences), backends)
+        return with_factors(with_hosts(config, path, self.services, self.table.fences, self.in_maintenance), backends)
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:
         """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""

@@ -48,6 +48,10 @@ class ServiceView(SimpleNamespace):
     static_ids: Mapping[str, int]
     defaults: str
     """Names a `defaults` section for the services with the same balance, retries and kind of check."""
+    rules: str | None
+    """Names the lines in the frontend that it shares with the services that have the same rules."""
+    has_access_rules: bool
+    header_bytes: int
     has_canary: bool
     main_waits: bool
     """True if the service has `wait_for_server_s`; for a canary, if its main service has."""

@@ -36,6 +36,7 @@ from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynami
 from rosterd.proxy.config_text.state_file import with_server_state
 from rosterd.services.keys import template_keys
 from rosterd.services.routes import default_service, routes_of
+from rosterd.services.rules import has_access_rules, header_bytes, rule_set
 from rosterd.services.servers import static_name
 from rosterd.settings import WILDCARD, ProxySettings, ServiceSettings, TlsSettings, max_hard_stop_s
 from rosterd.settings.schema import effective_retries, effective_service
@@ -266,6 +267,9 @@ def service_view(service: ServiceSettings) -> ServiceView:
         "defaults": _defaults_name(service),
         "has_canary": False,
         "main_waits": bool(service.wait_for_server_s),
+        "rules": rule_set(service),
+        "has_access_rules": has_access_rules(service),
+        "header_bytes": max(header_bytes(service.request_headers), header_bytes(service.response_headers)),
         "servers": (),
     }
     return ServiceView(**{**keys, **derived})

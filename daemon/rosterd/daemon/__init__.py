@@ -20,7 +20,7 @@ from pathlib import Path
 import structlog
 
 from rosterd import __version__
-from rosterd.admin.sources import DataSources, Readers, on_demand
+from rosterd.admin.sources import DataSources, Readers, on_demand, read_refusals
 from rosterd.admin.traffic import SAMPLE_WITHIN_S, TrafficRecorder
 from rosterd.config.good_overrides import FirstSettings, first_settings
 from rosterd.config.render_child import RenderChild
@@ -135,6 +135,7 @@ def _data_sources(
         metrics,
         *readers,
         balancers=partial(balancer_states, serf, reconciler.report),
+        refusals=partial(read_refusals, reconciler.rollout.newest.settings.proxy),
     )
 
 

@@ -22,7 +22,9 @@ from rosterd.config.good_overrides import FirstSettings, GoodOverrides
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer, combine_edit
+from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.lifecycle import Part
+from rosterd.daemon.maintenance import Maintenance
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.model import Snapshot
 from rosterd.model.member import BalancerState
@@ -39,7 +41,7 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.watches.release_watch import ReleaseWatches
-from rosterd.serf import balancer_query, forget_query, server_use_query, watch_query
+from rosterd.serf import balancer_query, forget_query, maintenance_query, server_use_query, watch_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
 from rosterd.serf.rpc import ask_balancers, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner, parse_seed
@@ -56,8 +58,8 @@ async def build_edits(
     settings_file: Path | None, first: FirstSettings, renderer: Renderer, follow: Callable[[Iterable[Path]], object]
 ) -> Edits:
     """Read the template, and build the reader of later edits; `follow` is called with the files to watch."""
-    settings = first.newest
-    last_good = first.last_good if first.last_good != settings else None
+    settings = with_usable_rule_files(first.newest)  # the first reading of the files reports a bad one
+    last_good = with_usable_rule_files(first.last_good) if first.last_good != first.newest else None
     sources = Sources(settings_file, settings.proxy.template_file)
     text = template_within(sources)
     admission = Admission()
@@ -191,10 +193,15 @@ def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
         latest=latest_snapshot,
         rng=random.SystemRandom(),
     ).run
+    maintenance = Maintenance(settings, reconciler)
+    yield maintenance.run
     yield BalancerResponder(
         address=serf.host_port,
         auth_key=auth_key,
-        answers=balancer_answers(reconciler, impatient_master(settings.proxy)),
+        answers={
+            **balancer_answers(reconciler, impatient_master(settings.proxy)),
+            maintenance_query.QUERY: maintenance.answer,
+        },
         waits=(serf.backoff_first_s, serf.backoff_max_s),
         rng=random.SystemRandom(),
     ).run

@@ -9,6 +9,7 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
+from rosterd.escaping import without_hashes
 from rosterd.model.layered import with_changes
 from rosterd.model.member import Address, AdminState
 
@@ -184,6 +185,10 @@ class LineChange:
     is_added: bool
     section: str
     line: str
+
+    def __post_init__(self) -> None:
+        """The line is only ever shown: in the log, the status and the plan."""
+        object.__setattr__(self, "line", without_hashes(self.line))
 
 
 @dataclass(frozen=True)

@@ -76,6 +76,8 @@ class Decider:
         self.served: ServersByBackend = {}
         """The server lines of the last decision; at start those that HAProxy runs."""
         self.has_inherited = False
+        self.in_maintenance = frozenset[str]()
+        """An input, which `daemon/maintenance` owns."""
         self._agent = agent
         self._membership = membership
         self._haproxy = haproxy
@@ -194,7 +196,7 @@ class Decider:
     def _inputs(self, revision: ConfigRevision, now: float) -> tuple[ConfigRevision, PolicyInput]:
         """Return the revision bound to the current balancers, and the policy's input besides the members."""
         agent, members, haproxy = self._agent, self._membership, self._haproxy
-        revision = revision.beside(members.balancers, self.own_address)
+        revision = revision.beside(members.balancers, self.own_address).closing(self.in_maintenance)
         self._note_history(now)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
@@ -246,7 +248,7 @@ class Decider:
     async def _fallback(self, outcome: Outcome, now: float) -> Outcome | None:
         """Return the desired state by the last good revision; None if its template fails with these members."""
         good = self._rollout.last_good_or_candidate.beside(self._membership.balancers, self.own_address)
-        last = self._last_good_outcome
+        good, last = good.closing(self.in_maintenance), self._last_good_outcome
         own = good.listens_at(self._own_addresses)
         own_servers, tracked = good.template_servers, good.tracked_services
         view = replace(

@@ -34,13 +34,13 @@ from rosterd.model import (
     Transition,
     Wait,
 )
-from rosterd.proxy.config_text.host_map import change_in_words
 from rosterd.proxy.installer import Applied
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.decision_events import log_manual_states
 from rosterd.reconcile.health import Health, ServerHealthChange, ServiceHealthChange
 from rosterd.reconcile.planning.diff import acts
 from rosterd.reconcile.planning.planner import Planned
+from rosterd.services.route_map import change_in_words
 from rosterd.telemetry.events import MAX_LISTED, MAX_SINGLE_SERVERS
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import Trace, Word

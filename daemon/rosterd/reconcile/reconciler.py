@@ -622,6 +622,7 @@ class Reconciler:
             departed=self.planner.transitions.departed,
             penalties=self.membership.penalties,
             services=revision.table.services,
+            in_maintenance=decider.in_maintenance,
             service_table=revision.table,
             claims=self.catalog.claims if settings.declared else None,
             http_bind=settings.client_binds,

@@ -93,6 +93,8 @@ class Report:
     unrouted: Unrouted = None
     claims: Claims | None = None
     """What the declared services own; None if the settings allow none."""
+    in_maintenance: frozenset[str] = frozenset()
+    """The services that `rosterd maint --service` has closed."""
     service_table: ServiceTable = field(default_factory=ServiceTable)
     """Where `services` come from, with the errors of their sources."""
 

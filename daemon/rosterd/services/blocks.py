@@ -84,6 +84,11 @@ class Block(ServiceSettings):
         block._inherited = {key: value for key, value in given.items() if key not in _OF_BLOCK}  # noqa: SLF001
         return block
 
+    def with_keys(self, values: Mapping[str, object]) -> Self:
+        block = super().with_keys(values)
+        block._inherited = {**self._inherited, **values}  # noqa: SLF001
+        return block
+
     def service(self, number: int, role: str, routes: Sequence[Route], options: Mapping[str, Any]) -> DeclaredService:
         """Return the service of a role. Raises `ValidationError` if its members' `options` do not fit the block."""
         keys = {**self._inherited, **options, "name": role, "match": {"role": role}, "block": number, "routes": routes}

@@ -21,12 +21,12 @@ def stand_ins(services: Iterable[ServiceSettings]) -> Mapping[str, str]:
 
 
 def with_main_host(service: ServiceSettings, services: Iterable[ServiceSettings]) -> ServiceSettings:
-    """Return a canary with what decides the Host header of its main service's check; any other service as it is."""
+    """Return a canary with its main service's `compress`, and what decides the Host header of its check."""
     main = next((each for each in services if each.name == service.canary_of), None) if service.canary_of else None
     if main is None:
         return service
     check = service.check.model_copy(update={"host": service.check.host or main.check.host})
-    return service.model_copy(update={"hosts": main.hosts, "check": check})
+    return service.model_copy(update={"hosts": main.hosts, "check": check, "compress": main.compress})
 
 
 def _with_tls_names(services: object) -> object:

@@ -36,6 +36,7 @@ class InTemplate:
 class Mark(Enum):
     PUBLIC = "a number or a choice that decides which members serve: an anonymous recording keeps it"
     SINGULAR = "belongs to one service, so that declared services cannot inherit it"
+    RULE = "has lines in the frontend, which the services with the same values of all such keys share"
 
 
 READABLE: Final = InTemplate(Duty.MAY)
@@ -43,6 +44,7 @@ HONOURED: Final = InTemplate(Duty.SHOULD)
 REQUIRED: Final = InTemplate(Duty.MUST)
 PUBLIC: Final = Mark.PUBLIC
 SINGULAR: Final = Mark.SINGULAR
+RULE: Final = Mark.RULE
 
 
 def honoured(word: str) -> InTemplate:

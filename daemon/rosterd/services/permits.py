@@ -57,7 +57,9 @@ class Permits:
         self._block_of = {
             "" if host == ANY_HOST else host: number for number, block in enumerate(blocks) for host in block.hosts
         }
-        self._closed_hosts = {host.lower(): each.name for each in configured for host in each.hosts}
+        self._closed_hosts = {
+            host.lower(): each.name for each in configured for host in (*each.hosts, *each.redirect_from)
+        }
         # A service of the same role would lead to the same servers, past the rules of the configured one.
         self._closed_roles = {role: each.name for each in configured for role in (each.match.get("role"), each.name)}
         self.judge = lru_cache(maxsize=4096)(self._judge)

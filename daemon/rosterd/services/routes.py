@@ -1,6 +1,6 @@
 """Which HTTP service a request reaches, and the conflicts between routes. Pure.
 
-The shipped template makes the same choice in HAProxy, from the map of `host_map`. The most specific host decides
+The shipped template makes the same choice in HAProxy, from the map of `route_map`. The most specific host decides
 first, then the longest path prefix.
 """
 
@@ -108,6 +108,7 @@ def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:
                     f"services[{number}].{'paths' if route.path else 'hosts'}: {route} already leads to "
                     f"{owners[route]}: remove it from one place, or give {service.name} other hosts or paths"
                 )
+    yield from _redirect_problems(services, {route.host: owner for route, owner in owners.items()})
     by_name = {each.name: each for each in services}
     canaries: dict[str, str] = {}
     for number, canary in enumerate(services):
@@ -115,6 +116,15 @@ def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:
             first = canaries.setdefault(canary.canary_of, canary.name)
             if problem := _canary_problem(canary, by_name.get(canary.canary_of), first):
                 yield f"services[{number}].canary_of: {problem}"
+
+
+def _redirect_problems(services: Sequence[ServiceSettings], owners: dict[str, str]) -> Iterator[str]:
+    for number, service in enumerate(services):
+        for name in service.redirect_from:
+            if name in owners:
+                key = f"services[{number}].redirect_from"
+                yield f"{key}: {name} already leads to {owners[name]}: remove it from one place"
+            owners[name] = service.name
 
 
 def _canary_problem(canary: ServiceSettings, main: ServiceSettings | None, first_canary: str) -> str:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from itertools import product
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
+from rosterd.services import rules
 from rosterd.services.keys import HONOURED, PUBLIC, READABLE, SINGULAR, honoured
 from rosterd.services.servers import (
     ServerProtocol,
@@ -447,6 +448,16 @@ class ServiceSettings(Section):
         description="Percentage of the requests of `canary_of` that this service gets, in steps of 0.01; 100 is a "
         "blue/green switch. Required with `canary_of`",
     )
+    allow: rules.Allow = None
+    basic_auth_file: rules.BasicAuthFile = None
+    rate_limit_per_s: rules.RateLimit = None
+    rate_limit_burst: rules.RateLimitBurst = None
+    redirect_from: rules.RedirectFrom = ()
+    request_headers: rules.RequestHeaders = Field({})
+    response_headers: rules.ResponseHeaders = Field({})
+    compress: rules.Compress = False
+    maintenance: rules.Maintenance = False
+    maintenance_file: rules.MaintenanceFile = None
 
     @property
     def is_adjusted(self) -> bool:
@@ -466,6 +477,9 @@ class ServiceSettings(Section):
     def route_pairs(self) -> Sequence[tuple[str, str]]:
         """Each host with each path. An empty host matches every name."""
         return list(product(self.hosts or ("",), self.paths or ("/",)))
+
+    def with_keys(self, values: Mapping[str, object]) -> Self:
+        return self.model_copy(update=values)
 
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves here."""

@@ -171,8 +171,9 @@ def effective_service(
     retry_on = "none" if service.mode == "tcp" else service.retry_on or proxy.retry_on
     inherited = effective_retries(proxy, retry_on, RETRIES_BEFORE_WAIT if service.wait_for_server_s else REPLAYS)
     retries = inherited if service.retries is None else service.retries
-    check = effective_check(with_main_host(service, services), proxy.server_timeout_s)
-    return service.model_copy(update={"retry_on": retry_on, "retries": retries, "check": check})
+    as_main = with_main_host(service, services)
+    values = {"check": effective_check(as_main, proxy.server_timeout_s), "compress": as_main.compress}
+    return service.model_copy(update={"retry_on": retry_on, "retries": retries, **values})
 
 
 def effective_retries(proxy: ProxySettings, retry_on: str, replays: int = REPLAYS) -> int:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from hashlib import blake2b
-from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from pathlib import Path
 from typing import Annotated, ClassVar, Literal, Self
 
-from pydantic import BeforeValidator, Field, SecretStr, ValidationInfo, field_validator, model_validator
+from pydantic import Field, SecretStr, ValidationInfo, field_validator, model_validator
 
 from rosterd.paths import (
     ADMIN_LISTEN,
@@ -32,6 +31,7 @@ from rosterd.values import (
     HostPort,
     Listen,
     LoopbackBind,
+    Networks,
     PathWord,
     PlainHostName,
     Port,
@@ -112,24 +112,6 @@ def read_secret(key: str, path: Path) -> SecretStr:
     if not secret:
         raise ValueError(f"{key} {path} is empty")
     return SecretStr(secret)
-
-
-def _network(value: object) -> IPv4Network | IPv6Network:
-    text = str(value).strip()
-    try:
-        network = ip_network(text, strict=False)
-    except ValueError:
-        raise ValueError(f"{text[:80]!r} is not an address or a network, such as 10.0.0.5 or 10.0.0.0/8") from None
-    if "%" in text:
-        raise ValueError(f"{text[:80]!r} has a zone: leave out the % and what follows it")
-    if ip_interface(text).ip != network.network_address:
-        raise ValueError(f"{text} is ambiguous: write the network, {network}, or the address alone")
-    if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped is not None:
-        raise ValueError(f"{network} is IPv4 written as IPv6, and matches no address: write it as IPv4")
-    return network
-
-
-Networks = tuple[Annotated[IPv4Network | IPv6Network, BeforeValidator(_network)], ...]
 
 
 class PolicySettings(Section):

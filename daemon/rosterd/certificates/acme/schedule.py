@@ -48,7 +48,8 @@ _LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def names_of(services: Iterable[ServiceSettings]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(host.lower() for service in services for host in service.hosts))
+    names = (name for service in services for name in (*service.hosts, *service.redirect_from))
+    return tuple(dict.fromkeys(name.lower() for name in names))
 
 
 def why_not_ordered(name: str, settings: AcmeSettings) -> str:

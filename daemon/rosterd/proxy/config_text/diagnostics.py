@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from rosterd.escaping import without_hashes
+
 MAX_LINES = 5
 """Lines that an explanation quotes."""
 
@@ -34,7 +36,7 @@ def explain(message: str, path: str, text: str, template: str) -> str:
             origin = template_line(lines[number - 1], template)
             source = f", from line {origin} of the template" if origin else ""
             quotes.append(f"line {number} is: {line[:MAX_LINE]}{source}")
-    return "\n".join((message, *quotes))
+    return without_hashes("\n".join((message, *quotes)))
 
 
 def template_line(line: str, template: str) -> int | None:

@@ -55,7 +55,7 @@ class Outcome:
             return False
         if not self._is_unaffected_by(view.served) and view.served != self.view.served:  # the first costs less
             return False
-        if self.revision.table is not revision.table or not self._has_same_relevant_checks(view):
+        if not self.revision.has_surroundings_of(revision) or not self._has_same_relevant_checks(view):
             return False
         return (self.table, self.revision, _rest_of(self.view)) == (table, revision, _rest_of(view))
 
@@ -101,6 +101,6 @@ def next_decision(
     last = last if last is not None and last.revision == revision and last.revision.table is revision.table else None
     following = last.decision_after(table, view, now) if last is not None else None
     decision = following or decide(table, revision.table.services, view, revision.settings.policy, now)
-    if last is None or last.revision.balancers != revision.balancers or last.decision.backends != decision.backends:
+    if last is None or not last.revision.has_surroundings_of(revision) or last.decision.backends != decision.backends:
         return decision, None
     return decision, last.desired

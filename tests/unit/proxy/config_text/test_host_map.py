@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from rosterd.model import HostChange
-from rosterd.proxy.config_text.host_map import change_in_words, host_changes, hosts_in, map_of, with_hosts
+from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of, with_hosts
+from rosterd.services.route_map import change_in_words
 from rosterd.settings import ServiceSettings
 
 PATH = "/etc/haproxy.cfg.hosts"

@@ -1,0 +1,102 @@
+"""`rosterd maint --service` and `rosterd ready --service`: close and reopen a whole service on every balancer."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Mapping
+from functools import reduce
+from pathlib import Path
+from typing import Final
+
+import click
+
+from rosterd.cli.nodes import note_act
+from rosterd.cli.output import print_json
+from rosterd.errors import NodeUnknown, NodeUnmoved
+from rosterd.escaping import shown_name
+from rosterd.members.table import ROLE, lost_balancers
+from rosterd.serf import maintenance_query as query
+from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
+from rosterd.serf.rpc import ask_balancers, members
+from rosterd.settings import SerfSettings, load
+
+ANSWER_WITHIN_S: Final = 2.0
+INTERVAL_S: Final = 0.1
+
+_SILENT: Final = "does not respond: its rosterd is stopped or too old; a stopped one catches up when it is back"
+_OBSTACLES: Final = {
+    query.SERVING: "still serves it: see `rosterd status` there; a custom template needs the fragment `access`",
+    query.CLOSED: "still responds with the maintenance page: see `rosterd status` there",
+    query.BY_KEY: "has `maintenance = true` in its settings: remove that",
+    query.UNFIT: "has it as a canary or a TCP service: name an HTTP service that is no canary",
+    query.UNREACHABLE: "cannot reach its HAProxy",
+}
+_DONE: Final = {
+    True: {query.CLOSED, query.BY_KEY, query.UNKNOWN},
+    False: {query.SERVING, query.UNKNOWN, query.UNFIT},
+}
+
+
+def switch(settings_file: Path | None, service: str, within_s: float, reason: str, *, on: bool, as_json: bool) -> int:
+    """Return when each balancer's HAProxy has the change.
+
+    Raises:
+        NodeUnknown: no balancer has such a service; nothing was changed.
+        NodeUnmoved: some balancer does not have the change; the others have it.
+    """
+    if not NAME.fullmatch(service):
+        raise NodeUnknown(f"{service[:80]!r} is not the name of a service")
+    states = asyncio.run(_switch(load(settings_file).serf, service, within_s, on=on))
+    note_act(settings_file, f"{'maint' if on else 'ready'} --service {service}", reason)
+    problems = {name: "" if state in _DONE[on] else _OBSTACLES.get(state, _SILENT) for name, state in states.items()}
+    if as_json:
+        rows = [{"name": name, "problem": problem} for name, problem in problems.items()]
+        print_json({"service": service, "maintenance": on, "balancers": rows})
+    elif done := [name for name, state in states.items() if not problems[name] and state != query.UNKNOWN]:
+        click.echo(f"{service}: {'in maintenance' if on else 'served'} on {', '.join(done)}")
+    if lines := [f"{service}: {name} {problem}" for name, problem in problems.items() if problem]:
+        raise NodeUnmoved("\n".join(lines))
+    return 0
+
+
+async def _switch(serf: SerfSettings, service: str, within_s: float, *, on: bool) -> Mapping[str, str]:
+    """Return the last state of the service on each balancer; empty for one that does not respond."""
+    address, key, clock = serf.host_port, serf.plain_auth_key, asyncio.get_running_loop().time
+    balancers = [each for each in await members(address, key) if each.tags.get(b"role") == ROLE.encode()]
+    alive = [shown_name(each.name) for each in balancers if each.status == b"alive"]
+    states = dict.fromkeys(sorted((*alive, *(shown_name(each.name) for each in lost_balancers(balancers)))), "")
+    switches, give_up_at, is_sent = Switches(), clock() + within_s, False
+    while True:
+        found = await _ask(serf, Message(switches, service), alive)
+        states |= {name: each.state for name, each in found.items()}
+        switches = reduce(Switches.merged, (each.switches for each in found.values()), switches)
+        is_listed = service in switches.services
+        if found and (not is_sent or (is_listed != on and clock() < give_up_at)):
+            if not is_sent and (on or not is_listed):
+                _refuse_unknown(service, {each.state for each in found.values()})
+            switches, is_sent = switches.switched(service, on=on, now_ms=time.time_ns() // 10**6), True
+            if not switches.fits:
+                raise NodeUnmoved("too many services are in maintenance: use `maintenance = true` in the settings")
+            continue
+        if all(states[name] in {*_DONE[on], query.BY_KEY, query.UNFIT} for name in alive) or clock() >= give_up_at:
+            if not is_sent:
+                raise NodeUnmoved("no balancer responds: its rosterd is stopped or too old; nothing was changed")
+            return states
+        await asyncio.sleep(INTERVAL_S)
+
+
+def _refuse_unknown(service: str, states: set[str]) -> None:
+    if states <= {query.UNKNOWN, query.UNFIT}:
+        raise NodeUnknown(f"no balancer has an HTTP service {service} that is no canary: `rosterd status` lists them")
+
+
+async def _ask(serf: SerfSettings, message: Message, names: list[str]) -> Mapping[str, Message]:
+    payload, found = payload_of(message), {}
+    responses = await ask_balancers(serf.host_port, serf.plain_auth_key, QUERY, payload, names, ANSWER_WITHIN_S)
+    for name, response in responses.items():
+        with contextlib.suppress(InvalidPayload):
+            found[name] = message_in(response)
+    return found

@@ -1,0 +1,140 @@
+"""Owns the list of services that `rosterd maint --service` has closed: keeps it on disk, and in step with peers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from typing import Final
+
+import structlog
+
+from rosterd import compat
+from rosterd.errors import ProxyError, SerfError
+from rosterd.escaping import shown_name
+from rosterd.members.table import ROLE
+from rosterd.model import Snapshot
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.reconciler import Reconciler
+from rosterd.serf import maintenance_query as query
+from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.serf.maintenance_query import QUERY, Message, Switches, message_in, payload_of
+from rosterd.serf.rpc import ask_balancers
+from rosterd.services.route_map import MAINTENANCE
+from rosterd.settings import Settings
+from rosterd.system.event_loop import next_time
+from rosterd.system.files import read_regular, replace_file
+
+log = structlog.get_logger(__name__)
+
+FILE: Final = "maintenance.json"
+
+LOOK_EVERY_S: Final = 1.0
+ANSWER_WITHIN_S: Final = 2.0
+HAPROXY_WITHIN_S: Final = 0.5
+
+ATTEMPTS: Final = 3
+"""Gossip can lose a query, but a balancer of an earlier release never responds."""
+
+
+class Maintenance:
+    def __init__(self, settings: Settings, reconciler: Reconciler) -> None:
+        self._serf, self._reconciler = settings.serf, reconciler
+        self._haproxy = HAProxySocket(settings.proxy.runtime_socket, HAPROXY_WITHIN_S)
+        self._path = settings.proxy.state_dir / FILE
+        self._switches = Switches()
+        self._writing = asyncio.Lock()
+        try:
+            self._switches = self._read()
+        except (OSError, ValueError) as error:
+            self._note_file_error(error)
+        reconciler.decider.in_maintenance = self._switches.services
+
+    async def answer(self, payload: bytes) -> bytes:
+        """Respond to the query. Raises InvalidPayload."""
+        asked = message_in(payload)
+        await self._take(asked.switches)
+        state = await self._state_of(asked.service) if asked.service else ""
+        return payload_of(Message(self._switches, state=state))
+
+    async def run(self) -> None:
+        """Exchange the list with the other balancers at the start, and whenever one appears."""
+        clock = asyncio.get_running_loop().time
+        seen, known = None, frozenset[str]()
+        while True:
+            if (snapshot := self._reconciler.agent.snapshot) is not None and snapshot.records is not seen:
+                seen, before, known = snapshot.records, known, _other_balancers(snapshot)
+                await self._exchange(known - before)
+            await asyncio.sleep(next_time(clock(), LOOK_EVERY_S) - clock())
+
+    async def _exchange(self, names: frozenset[str]) -> None:
+        address, key = self._serf.host_port, self._serf.plain_auth_key
+        for _ in range(ATTEMPTS):
+            if not names:
+                return
+            with contextlib.suppress(SerfError):  # the subscription reports it
+                payload = payload_of(Message(self._switches))
+                responses = await ask_balancers(address, key, QUERY, payload, names, ANSWER_WITHIN_S)
+                names = names.difference(responses)
+                for response in responses.values():
+                    with contextlib.suppress(InvalidPayload):
+                        await self._take(message_in(response).switches)
+
+    async def _take(self, other: Switches) -> None:
+        before, after = self._switches, self._switches.merged(other)
+        if after == before or not after.fits:
+            return
+        self._switches = after
+        for name in sorted(before.services ^ after.services):
+            log.info("service.maintenance_switched", service=name, on=name in after.services)
+        self._reconciler.decider.in_maintenance = after.services
+        self._reconciler.wake("operator")
+        try:
+            async with self._writing:
+                await asyncio.to_thread(self._write)
+        except (OSError, ValueError) as error:
+            self._note_file_error(error)
+
+    async def _state_of(self, name: str) -> str:
+        """Ask HAProxy itself, so that a command succeeds only when clients see the change."""
+        revision = self._reconciler.rollout.last_good_or_candidate
+        if (service := revision.table.by_name.get(name)) is None:
+            return query.UNKNOWN
+        if service.mode != "http" or service.canary_of:
+            return query.UNFIT
+        try:
+            found = await self._haproxy.ask(f"get map {revision.settings.proxy.hosts_file} {name}{MAINTENANCE}")
+        except ProxyError:
+            return query.UNREACHABLE
+        if "found=yes" not in found:
+            return query.SERVING
+        return query.BY_KEY if service.maintenance else query.CLOSED
+
+    def _read(self) -> Switches:
+        """Raises OSError, or ValueError if the file is newer or damaged."""
+        try:
+            found = json.loads(read_regular(self._path))
+            if problem := compat.version_error(found["version"]):
+                raise ValueError(problem)  # noqa: TRY301  gets the same remedy
+            return message_in(json.dumps({**found, "service": "", "state": ""}).encode()).switches
+        except FileNotFoundError:
+            return Switches()
+        except (ValueError, LookupError, TypeError, RecursionError, InvalidPayload) as error:
+            raise ValueError(f"cannot be used ({error}): remove the file, and rosterd writes a new one") from error
+
+    def _write(self) -> None:
+        """Raises what `_read` does: a file that is newer or damaged is never replaced."""
+        self._read()
+        switches = self._switches
+        content = {"version": 1, "at": switches.version, "services": sorted(switches.services)}
+        replace_file(self._path, f"{json.dumps(content)}\n".encode())
+
+    def _note_file_error(self, error: Exception) -> None:
+        effect = "after a restart, services are in maintenance only if another balancer says so"
+        log.warning("maintenance.backup_failed", error=f"{self._path}: {error}", effect=effect)
+
+
+def _other_balancers(snapshot: Snapshot) -> frozenset[str]:
+    role = ROLE.encode()
+    found = (each for each in snapshot.records if each.tags.get(b"role") == role and each.status == b"alive")
+    return frozenset(shown_name(each.name) for each in found if each.name != snapshot.agent)

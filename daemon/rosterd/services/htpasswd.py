@@ -1,0 +1,48 @@
+"""Parses a password file, and refuses the hashes that HAProxy cannot use. Pure.
+
+HAProxy calls crypt(3) for each request, and its thread serves nobody else meanwhile. No message repeats a part of a
+line: it may be a password.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+MAX_BCRYPT_COST: Final = 6
+"""Cost 5, the default of `htpasswd -B`, takes 2 ms; each further step doubles that."""
+
+MAX_SHA_ROUNDS: Final = 10_000
+"""Twice the default, which takes 2 ms."""
+
+_USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@+-]{0,127}")
+_BCRYPT = re.compile(r"\$2[aby]\$(?P<cost>0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
+_SHA = r"(?:rounds=(?P<rounds>[1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]"
+_SHA_256, _SHA_512 = re.compile(rf"\$5\${_SHA}{{43}}"), re.compile(rf"\$6\${_SHA}{{86}}")
+
+
+def users_in(text: str, path: str) -> tuple[tuple[str, str], ...]:
+    """Return the names and hashes in a file. Raises `ValueError` with the first bad line and its remedy."""
+    users: dict[str, str] = {}
+    for number, written in enumerate(text.split("\n"), 1):
+        if (line := written.strip()) and not line.startswith("#"):
+            name, _, rest = line.partition(":")
+            hashed = rest.partition(":")[0]  # Apache and nginx allow a comment in a third field
+            if problem := "names a user for the second time" if name in users else _problem(name, hashed):
+                raise ValueError(f"{path}:{number}: {problem}: remove the line, and run `htpasswd -B -C 5 {path} USER`")
+            users[name] = hashed
+    return tuple(users.items())
+
+
+def _problem(name: str, hashed: str) -> str:
+    if not (_USER.fullmatch(name) and hashed):
+        return "is not USER:HASH, with a name of letters, digits and ._@+-"
+    if found := _BCRYPT.fullmatch(hashed):
+        is_slow = int(found["cost"]) > MAX_BCRYPT_COST
+    elif found := _SHA_256.fullmatch(hashed) or _SHA_512.fullmatch(hashed):
+        is_slow = int(found["rounds"] or 0) > MAX_SHA_ROUNDS
+    elif hashed.startswith(("$apr1$", "{SHA}")):
+        return "has a kind of hash that only Apache knows, and that HAProxy would never accept"
+    else:
+        return "has no complete bcrypt, SHA-256 or SHA-512 hash"
+    return "has a hash so costly that checking it would stall other requests" if is_slow else ""

@@ -1,0 +1,128 @@
+"""Rules with the daemon: watched files, declared services, maintenance on two balancers, and what is reported."""
+
+import http.client
+import json
+import urllib.request
+
+import pytest
+
+from tests.support.balancer import Balancer, replace
+from tests.support.rendering import WHOLE_TEMPLATE
+from tests.support.rules import BCRYPT, SHA_512, credentials
+
+
+def status_of(balancer, user="", host="balancer"):
+    connection = http.client.HTTPConnection(balancer.address, balancer.haproxy.port, timeout=30)
+    headers = dict([credentials(user).split(": ")] if user else [], Host=host)
+    try:
+        connection.request("GET", "/", headers=headers)
+        return connection.getresponse().status
+    finally:
+        connection.close()
+
+
+def wait_status(balancer, status, *request):
+    balancer.until(lambda: status_of(balancer, *request) == status, f"status {status} for {request}")
+
+
+def configured(directory, **settings):
+    directory.mkdir(exist_ok=True)
+    balancer = Balancer(directory)
+    balancer.settings |= settings
+    balancer.settings["proxy"]["last_server_grace_s"] = 0.5
+    balancer.write_settings()
+    return balancer
+
+
+def test_password_file_is_followed_and_never_opens_the_service(tmp_path):
+    users, host = tmp_path / "secrets" / "users", "shop.apps.test"
+    users.parent.mkdir()
+    users.write_text(f"ada:{BCRYPT}\n")
+    keys = {"basic_auth_file": str(users), "request_headers": {"Token": "t0ken"}}
+    declared = [{"hosts": ["*.apps.test"], **keys}]
+    with configured(tmp_path, services=[{"name": "nodes", **keys}], declared=declared) as balancer:
+        daemon = balancer.daemon
+        balancer.start()
+        balancer.add_web()
+        balancer.add_web(role="shop", hosts=host, basic_auth_file="", allow="0.0.0.0/0")
+        while (status := status_of(balancer, "", host)) != 401:
+            assert status == 404
+        for each in "balancer", host:
+            wait_status(balancer, 200, "ada", each)
+        with urllib.request.urlopen(f"http://{balancer.address}:{daemon.admin[1]}/metrics") as metrics:
+            assert b'rosterd_requests_refused_total{rule="basic_auth",service="shop"} 1.0' in metrics.read()
+
+        replace(users, f"bob:{SHA_512}\n")
+        wait_status(balancer, 200, "bob", host)
+        assert (status_of(balancer, "ada"), status_of(balancer, "bob")) == (401, 200)
+
+        replace(users, "ada:$apr1$abcdefgh$0123456789012345678901\n")
+        assert "htpasswd -B" in daemon.wait_event("config.candidate_rejected")["error"]
+        assert daemon.command("check").returncode != 0
+        assert (status_of(balancer), status_of(balancer, "bob")) == (401, 200)
+
+        users.unlink()
+        balancer.restart_daemon()
+        wait_status(balancer, 401, "bob")
+        assert (status_of(balancer), status_of(balancer, "", host)) == (401, 401)
+        replace(users, f"ada:{BCRYPT}\n")
+        wait_status(balancer, 200, "ada")
+
+        mark = daemon.mark()
+        balancer.edit_template(WHOLE_TEMPLATE)
+        assert "basic_auth_file" in daemon.wait_event("config.candidate_rejected", mark)["error"]
+        status = json.dumps(daemon.status())
+        balancer.restart_daemon()
+        balancer.wait_ready()
+        assert (status_of(balancer), status_of(balancer, "ada")) == (401, 200)
+
+        daemon.end()
+        recording = daemon.command("record", "-").stdout
+        assert "user bob password" in daemon.log
+        assert [part for part in (BCRYPT[-20:], SHA_512[-20:]) if part in daemon.log + status + recording] == []
+        assert "t0ken" not in recording
+
+
+@pytest.fixture
+def pair(tmp_path):
+    services = [{"name": "nodes", "allow": ["127.0.0.0/8"]}, {"name": "other", "hosts": ["other.test"]}]
+    with configured(tmp_path / "1", services=services) as one, configured(tmp_path / "2", services=services) as two:
+        one.start()
+        two.start()
+        yield one, two
+
+
+def test_maintenance_reaches_every_balancer_without_a_reload_and_lasts(pair):
+    one, two = pair
+    web = one.add_web()
+    one.wait_served(web)
+    worker = one.running().pid
+    assert one.daemon.command("maint", "--service", "nodes").returncode == 0
+    status, _, headers = one.get()
+    assert (status, headers["retry-after"], status_of(one, "", "other.test")) == (503, "60", 200)
+    assert one.running().pid == worker
+    assert [each["maintenance"] for each in one.daemon.status()["services"]] == [True, False]
+    assert "rosterd ready --service nodes" in one.daemon.command("explain", "/").stdout
+    assert one.daemon.command("plan").returncode == 0
+
+    one.write_settings({"proxy": {"client_timeout_s": 59}})
+    one.wait_other_worker(worker)
+    one.restart_daemon()
+    one.wait_ready()
+    one.wait_converged()
+    assert status_of(one) == 503
+
+    two.agent.command("join", one.agent.gossip)
+    wait_status(two, 200, "", "other.test")
+    two.until(lambda: two.get()[2].get("retry-after") == "60", "the new balancer to catch up")
+    ended = two.daemon.command("ready", "--service", "nodes", "--timeout", "30", "--json")
+    assert [each["problem"] for each in json.loads(ended.stdout)["balancers"]] == ["", ""]
+    assert (status_of(one), status_of(two)) == (200, 200)
+
+    two.daemon.end()
+    partly = one.daemon.command("maint", "--service", "nodes", "--timeout", "1")
+    assert (partly.returncode, two.agent.name in partly.stderr, status_of(two)) == (10, True, 200)
+    two.daemon.start()
+    wait_status(two, 503)
+    assert one.daemon.command("maint", "--service", "nosuch").returncode == 10
+    assert one.daemon.command("maint", "--service", "nodes", "web1").returncode == 2
