@@ -201,7 +201,7 @@ class Waiter:
     async def until(self, attempt: Callable[[], Awaitable[None]], within_s: Callable[[], float]) -> None:
         """Repeat an attempt while it raises `WaitError` or a transient error, and show each new reason."""
         began_at, shown = time.monotonic(), list[str]()
-        retried = WaitError, *self.transient
+        retried: tuple[type[Exception], ...] = WaitError, *self.transient
         while True:
             try:
                 return await attempt()

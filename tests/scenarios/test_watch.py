@@ -129,3 +129,48 @@ def test_roll_and_ready_drain_a_worse_node_again(cluster: Cluster) -> None:
         done = first.daemon.command("ready", "--wait", "--watch", "1", "web1")
         assert (done.returncode, cluster.drained()) == (0, []), done.stderr
         assert "not verified" in done.stderr
+
+
+def test_worse_canary_loses_its_traffic_on_all_balancers(cluster: Cluster) -> None:
+    """The main service is sticky, and the second balancer has no traffic."""
+
+    def services(percent: int) -> list[dict[str, Any]]:
+        canary = {"name": "next", "match": {"role": "next"}, "canary_of": "nodes", "canary_percent": percent}
+        return [{"name": "nodes", "sticky": "cookie"}, {**canary, "canary_rollback": True}]
+
+    def wait_for_share(share: int, *balancers: Balancer) -> None:
+        for each in balancers:
+            question = f"get map {each.haproxy.config}.hosts next:SHARE"
+            each.until(lambda each=each, ask=question: f'"{share}/10000"' in each.haproxy.ask(ask), f"share {share}")
+
+    busy, standby = (cluster.balancer(*services(50)) for _ in range(2))
+    main, canary = cluster.web("web1"), cluster.web("next1", "next", "next")
+    canary.status = 500
+    with busy.load():
+        wait_for_share(0, busy, standby)
+    assert standby.daemon.only_event("canary.rolled_back")["judged_by"] == "another balancer"
+    assert busy.daemon.command("status", "--check").returncode == 1
+
+    assert standby.daemon.end() == 0
+    busy.wait_converged()
+    with busy.traffic():
+        busy.restart_daemon()
+        busy.wait_converged()
+    assert busy.daemon.status()["services"][1]["rollback"]["percent"] == 50
+    assert busy.daemon.command("plan").returncode == 0
+
+    assert busy.daemon.command("maint", "--force", "web1").returncode == 0
+    wait_for_share(5000, busy)
+    assert busy.daemon.command("ready", "web1").returncode == 0
+    wait_for_share(0, busy)
+
+    with busy.load():
+        busy.until(lambda before=main.requests: main.requests > before + 200, "requests of the main service")
+        mark = busy.daemon.mark()
+        busy.write_settings({"services": services(100)})
+        busy.daemon.wait_event("canary.resumed", mark)
+        busy.daemon.wait_event("canary.rolled_back", mark)
+        wait_for_share(0, busy)
+    cluster.balancers.remove(standby)
+    cluster.web("next2", "next", "next")
+    wait_for_share(10000, busy)

@@ -398,6 +398,7 @@ def _stages_of_servers(report: Report, name: str, serving: Callable[[Report, str
         is_up = bool(serving(report, canary.name))
         share = (canary.canary_percent or 0) if is_up else 0
         text = f"gets {share:g} % of the requests" if is_up else f"has no healthy server, so {name} gets all requests"
+        text += ": it was rolled back for its errors" if canary.name in report.rollbacks else ""
         if 0 < share < 100 and not serving(report, name):
             share, text = 100, f"gets all requests, because {name} has no healthy server"
         shares = {name: 100 - share, canary.name: share}

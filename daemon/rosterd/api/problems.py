@@ -44,6 +44,7 @@ CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state 
 ACME = "ACME"
 SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
 DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
+ROLLED_BACK = "rolled back"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 DECLARATION = "declaration"
 
@@ -71,7 +72,7 @@ class Trouble:
 def troubles_of(status: Json) -> tuple[Trouble, ...]:
     """Return all problems, the urgent ones first."""
     kinds: dict[str, list[Trouble]] = {}
-    for source in _of_balancer, _of_certificates, _of_services, _of_requests, _of_servers, _of_members:
+    for source in _of_balancer, _of_certificates, _of_services, _of_requests, _of_canaries, _of_servers, _of_members:
         for trouble in source(status):
             kinds.setdefault(trouble.kind, []).append(trouble)
     found: list[Trouble] = []
@@ -151,6 +152,16 @@ def _what_it_lacks(service: Json) -> str:
     return "has no healthy server" if states_in(service).total() else "has no servers"
 
 
+def _of_canaries(status: Json) -> Iterator[Trouble]:
+    for service in status["services"]:
+        if row := service.get("rollback"):
+            text = (
+                f"{service['name']} failed {row['errors']} of {row['requests']} requests, {canary_of(service)} "
+                f"{row['main_errors']} of {row['main_requests']}: change its servers or canary_percent to try again"
+            )
+            yield Trouble(ROLLED_BACK, text, node=service["name"])
+
+
 def _of_servers(status: Json) -> Iterator[Trouble]:
     """Yield the problems of the servers that the response lists."""
     groups: dict[tuple[str, str, str], list[tuple[Json, str]]] = {}
@@ -227,6 +238,7 @@ def health_of(status: Json) -> Verdict:
         (_is_in_panic, "{}: panic mode", "{} services: panic mode", Mood.WARN),
         (has_only_static_up, "{}: only static servers up", "{} services: only static servers up", Mood.WARN),
         (has_only_canary_up, "{}: only its canary up", "{} services: only their canaries up", Mood.WARN),
+        (lambda service: service.get("rollback"), "canary {} rolled back", "{} canaries rolled back", Mood.WARN),
     ):
         if found := list(filter(applies, services)):
             return Verdict(many.format(len(found)) if found[1:] else one.format(found[0]["name"], **found[0]), mood)
@@ -308,6 +320,7 @@ REMEDIES: Mapping[str, Remedy] = {
     BARRED: Remedy("a-server-is-barred", _EXPLAIN),
     FULL: Remedy("a-service-is-full", _EXPLAIN),
     EJECTED: Remedy("a-server-is-ejected", _EXPLAIN),
+    ROLLED_BACK: Remedy("a-canary-is-rolled-back", "rosterd events"),
     CHECKS_IGNORED: Remedy("checks-are-ignored", _EXPLAIN),
     SPILLED: Remedy("a-zone-spills-over", _EXPLAIN),
     DAMPED: Remedy("a-server-is-damped", _EXPLAIN),

@@ -676,6 +676,21 @@ class ServerStates(TypedDict):
     """Servers that get no requests and no health checks."""
 
 
+class Rollback(TypedDict):
+    """The requests by which a canary was worse than its main service. It gets none while that has a healthy server."""
+
+    percent: float
+    """The configured `services.canary_percent`; `routing` has the one in effect."""
+    requests: int
+    """Requests of the canary that were judged."""
+    errors: int
+    """Those among them that got a 5xx response or a broken connection."""
+    main_requests: int
+    """Requests of the main service that they were compared with."""
+    main_errors: int
+    """The errors among these."""
+
+
 class Canary(TypedDict):
     """The canary that shares a service's requests, and takes all of them while the service has no server."""
 
@@ -712,6 +727,8 @@ class Service(Traffic):
     HAProxy has not been proven to run yet."""
     serving: int | None
     """Number of servers that take new requests, static ones included; null while HAProxy is unreachable."""
+    rollback: Rollback | None
+    """Null unless it is a canary that `services.canary_rollback` has rolled back."""
     canary: Canary | None
     """Null without a canary above 0 %, or while HAProxy is unreachable."""
     min_servers: int

@@ -193,6 +193,7 @@ def _service(
         "forgotten_in_s": _forgotten_in_s(report, service),
         "routing": _routing(report, settings, is_default=settings is known.default) if settings else None,
         "serving": serving,
+        "rollback": _rollback(report, service),
         "canary": known.canaries.get(service),
         "min_servers": min_serving(settings) if settings else 1,
         "check_interval_s": settings.check.interval_s * factor if settings else None,
@@ -208,6 +209,18 @@ def _service(
         "leaving": _leaving(report, reading, service, known.leaving.get(service, ())),
         "template_servers": _template_servers(report, reading, service, known.template_servers.get(service, ())),
         **_traffic(reading.of_service(service)),
+    }
+
+
+def _rollback(report: Report, service: str) -> schema.Rollback | None:
+    if (found := report.rollbacks.get(service)) is None:
+        return None
+    return {
+        "percent": found.release.percent,
+        "requests": found.new.total,
+        "errors": found.new.errors,
+        "main_requests": found.old.total,
+        "main_errors": found.old.errors,
     }
 
 

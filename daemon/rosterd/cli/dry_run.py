@@ -92,6 +92,7 @@ from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import label_of, not_utf8, opened, read_all
 from rosterd.system.network import read_addresses
+from rosterd.weights.canary import withholding
 from rosterd.weights.effective import Facts, weigh
 
 if TYPE_CHECKING:
@@ -208,6 +209,7 @@ async def _render(settings_file: Path | None, members_file: str | None, renderer
     revision = await revision_of(loaded, settings_file, renderer)
     table, view, status = _members(revision, members_file, answers)
     revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=members_file is None)
+    revision = _with_rollbacks(revision, status)
     desired = await renderer.desired(revision, _decided(revision, table, view, status))
     click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
     return 0
@@ -232,6 +234,7 @@ async def _plan(
     revision.check_rules()
     table, view, status = _members(revision, members_file, answers)
     revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=True)
+    revision = _with_rollbacks(revision, status)
     _refuse_moved_servers(revision, table, status)
     _warn_of_removed_services(revision, status)
     socket = HAProxySocket(loaded.proxy.runtime_socket, loaded.proxy.socket_timeout_s)
@@ -294,6 +297,15 @@ def _with_declared(revision: ConfigRevision, table: Table, view: PolicyInput, *,
     revision = declared_once(revision, table, view.served, claims)
     _warn_of_left_out((name, each.text) for each in revision.table.errors for name in each.members)
     return revision
+
+
+def _with_rollbacks(revision: ConfigRevision, status: Mapping[str, Any]) -> ConfigRevision:
+    """Return the revision without traffic for the canaries that the daemon withholds it from."""
+    rows = (each for each in status.get("services", []) if each.get("rollback") and each["routing"])
+    withheld = {(each["name"], each["rollback"]["percent"]) for each in rows if not each["routing"]["canary_percent"]}
+    canaries = (each for each in revision.table.services if each.canary_rollback)
+    names = {each.name for each in canaries if (each.name, each.canary_percent) in withheld}
+    return revision.with_services(withholding(revision.table, names))
 
 
 def _warn_of_removed_services(revision: ConfigRevision, status: Mapping[str, Any]) -> None:

@@ -235,10 +235,10 @@ class _Batch:
         try:
             names = [name for name in names if await self._returns(name)]
             await self.deploy.ready([name for name in names if name not in self._served])
-            if names_served := [name for name in names if name in self._served]:
-                await self.deploy.put_in(names_served, min(self._updated_at), watch)
+            if served := [name for name in names if name in self._served]:
+                await self.deploy.put_in(served, min(self._updated_at), watch)
         except WorseError as error:
-            return f"{error}\ndrained again, until `rosterd ready {' '.join(names_served)}`"
+            return f"{error}\ndrained again, until `rosterd ready {' '.join(names)}`"
         except WaitError as error:
             return str(error)
         except RosterdError as error:

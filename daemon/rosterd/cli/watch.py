@@ -16,7 +16,8 @@ from typing import Any, Final
 
 from rosterd.errors import NodeInUse, SerfError, TooLittleTraffic
 from rosterd.serf.node_names import Node
-from rosterd.serf.watch_query import Counted, payloads_for, responses
+from rosterd.serf.rpc import ask_balancers
+from rosterd.serf.watch_query import QUERY, Counted, counted_in, payloads_for
 from rosterd.weights.comparison import ENOUGH, Comparison, Judgement
 from rosterd.weights.ejection import Sample
 
@@ -26,7 +27,7 @@ QUIET_S: Final = 10.0
 IDLE_S: Final = 3.0
 """The same without a single request on either side."""
 
-INTERVAL_S: Final = 0.25
+INTERVAL_S: Final = 0.2
 RESPONSE_S: Final = 2.0
 SILENT_AFTER_S: Final = 5.0
 
@@ -146,24 +147,24 @@ class Watch:
             await asyncio.wait([asking])
 
     async def _keep_asking(self, names: Sequence[str]) -> None:
-        async with asyncio.TaskGroup() as queries:
-            queries.create_task(self._follow_balancers())
-            for payload in cycle(payloads_for(secrets.token_hex(6), names)):
-                queries.create_task(self._ask(payload))
-                await asyncio.sleep(INTERVAL_S)
+        payloads, asked = tuple(payloads_for(secrets.token_hex(6), names)), set[str]()
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                for name in {each.name for each in self._known if each.is_alive} - asked:
+                    asked.add(name)
+                    tasks.create_task(self._poll(name, payloads))
+                await asyncio.sleep(RESPONSE_S)
+                with contextlib.suppress(SerfError):
+                    self._known = await self.balancers()
 
-    async def _follow_balancers(self) -> None:
-        while True:
-            await asyncio.sleep(RESPONSE_S)
-            with contextlib.suppress(SerfError):
-                self._known = await self.balancers()
-
-    async def _ask(self, payload: bytes) -> None:
-        with contextlib.suppress(SerfError, TimeoutError):  # the agent may be restarting; silence shows in the verdict
-            async with asyncio.timeout(2 * RESPONSE_S):
-                async for sender, response in responses(self.address, self.auth_key, payload, RESPONSE_S):
-                    if any(sender == each.name for each in self._known):
-                        self._take(sender, response)
+    async def _poll(self, name: str, payloads: Sequence[bytes]) -> None:
+        """Ask one balancer, one query at a time: a slow one gets no backlog, and delays no other."""
+        for payload in cycle(payloads):
+            with contextlib.suppress(SerfError):  # the agent may be restarting; silence shows in the verdict
+                found = await ask_balancers(self.address, self.auth_key, QUERY, payload, [name], RESPONSE_S)
+                if name in found:
+                    self._take(name, counted_in(found[name]))
+            await asyncio.sleep(INTERVAL_S * max(1, len(self._known) / 2))  # each query is gossiped to all members
 
     def _take(self, sender: str, response: Counted | str) -> None:
         if isinstance(response, str):

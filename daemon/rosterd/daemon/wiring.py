@@ -40,6 +40,7 @@ from rosterd.reconcile.old_workers import OldWorkers, gone_members
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
+from rosterd.reconcile.watches import canary_watch
 from rosterd.reconcile.watches.release_watch import ReleaseWatches
 from rosterd.serf import balancer_query, forget_query, maintenance_query, server_use_query, watch_query
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
@@ -152,6 +153,7 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         balancer_query.QUERY: state,
         server_use_query.QUERY: use,
         server_use_query.CLOSE: partial(use, closes=True),
+        canary_watch.QUERY: reconciler.canaries.answer,
         watch_query.QUERY: ReleaseWatches(reconciler.weighting.outliers.socket, reconciler.report).answer,
     }
 
@@ -185,6 +187,12 @@ def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
     def latest_snapshot() -> Snapshot | None:
         return reconciler.agent.snapshot
 
+    async def tell_of_rollback(payload: bytes) -> None:
+        if len(names := alive_balancers(reconciler.report())) > 1:
+            await ask_balancers(serf.host_port, auth_key, canary_watch.QUERY, payload, names, BALANCERS_WITHIN_S)
+
+    yield reconciler.canaries.run
+    yield partial(reconciler.canaries.tell, tell_of_rollback)
     yield AntiEntropy(
         address=serf.host_port,
         auth_key=auth_key,

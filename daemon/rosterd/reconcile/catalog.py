@@ -19,11 +19,13 @@ from rosterd.config.rollout import Rollout
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy import ServersByBackend
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.watches.canary_watch import CanaryWatch
 from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, settle
 from rosterd.services.declarers import Declarers, Demand
 from rosterd.services.permits import Permits
-from rosterd.services.table import ServiceError, ServiceTable
+from rosterd.services.table import ServiceError, ServiceTable, Source
 from rosterd.system.event_loop import LongSteps
+from rosterd.weights.canary import withholding
 
 log = structlog.get_logger(__name__)
 
@@ -58,8 +60,8 @@ def declared_once(revision: ConfigRevision, members: Table, served: ServersByBac
 
 
 class Catalog:
-    def __init__(self, rollout: Rollout, file: ClaimsFile, steps: LongSteps, now: float) -> None:
-        self._rollout, self._file, self._steps = rollout, file, steps
+    def __init__(self, rollout: Rollout, file: ClaimsFile, canaries: CanaryWatch, steps: LongSteps, now: float) -> None:
+        self._rollout, self._file, self._canaries, self._steps = rollout, file, canaries, steps
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         self._errors: frozenset[ServiceError] = frozenset()
@@ -75,7 +77,10 @@ class Catalog:
 
     async def update(self, members: Table, served: ServersByBackend, now: float) -> bool:
         """Bring the services of each revision up to date; return whether those of the last good one have changed."""
-        before = self._rollout.last_good_or_candidate
+        before, rollout = self._rollout.last_good_or_candidate, self._rollout
+        for each in (each for each in (rollout.last_good, rollout.candidate) if each and not each.settings.declared):
+            if (table := self._table(each)) != each.table:
+                rollout.rebind([each.with_services(table)])
         if not (before.settings.declared or self._rollout.newest.settings.declared):
             return False
         self._rollout.rebind(await self._steps.run(partial(self._revisions, members, served, now)))
@@ -112,10 +117,14 @@ class Catalog:
             known.settlement = settle(claims, demands, known.permits, now, known.settlement)
             known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
         source = known.settlement.source(known.permits, self._declarers.members_with)
-        table = ServiceTable.of(known.revision.settings.services, source)
+        table = self._table(known.revision, source)
         if table != known.revision.table:
             known.revision = known.revision.with_services(table)
         return known.revision
+
+    def _table(self, revision: ConfigRevision, *others: Source) -> ServiceTable:
+        configured = revision.settings.services
+        return withholding(ServiceTable.of(configured, *others), self._canaries.withheld(configured))
 
     def _commit(self, settled: _Settled, errors: Iterable[ServiceError]) -> None:
         if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten

@@ -48,6 +48,7 @@ from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
+from rosterd.reconcile.watches.canary_watch import CanaryWatch
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
 from rosterd.services.canaries import stand_ins
@@ -128,7 +129,8 @@ class Reconciler:
             clock=clock,
         )
         self.health = HealthHistory()
-        self.catalog = Catalog(rollout, deps.claims_file, deps.steps, clock())
+        self.canaries = CanaryWatch(rollout, haproxy, lambda: self.decider.served, partial(self.wake, "poll"))
+        self.catalog = Catalog(rollout, deps.claims_file, self.canaries, deps.steps, clock())
         self.decider = Decider(
             agent=agent,
             membership=membership,
@@ -624,6 +626,7 @@ class Reconciler:
             services=revision.table.services,
             in_maintenance=decider.in_maintenance,
             service_table=revision.table,
+            rollbacks=self.canaries.rollbacks,
             claims=self.catalog.claims if settings.declared else None,
             http_bind=settings.client_binds,
             tls=settings.tls,

@@ -19,6 +19,7 @@ from rosterd.services.claims import Claims
 from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.weights.canary import Rollback
 from rosterd.weights.effective import Weights
 
 
@@ -91,6 +92,7 @@ class Report:
     tls: TlsSettings = field(default_factory=TlsSettings)
     acme: Schedule | None = None
     unrouted: Unrouted = None
+    rollbacks: Mapping[str, Rollback] = field(default_factory=dict)
     claims: Claims | None = None
     """What the declared services own; None if the settings allow none."""
     in_maintenance: frozenset[str] = frozenset()

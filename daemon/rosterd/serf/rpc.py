@@ -138,7 +138,9 @@ async def ask_balancers(
     with serf_errors(), contextlib.suppress(TimeoutError):
         async with asyncio.timeout(2 * within), contextlib.AsyncExitStack() as stack:
             agent = await stack.enter_async_context(connect(address, auth_key=auth_key))
-            records = await stack.enter_async_context(agent.query(query, payload, within=within, tags=BALANCERS))
+            only = tuple(names) if len(names) == 1 else ()  # more names might not fit into the query
+            sent = agent.query(query, payload, within=within, nodes=only, tags=BALANCERS)
+            records = await stack.enter_async_context(sent)
             async for record in records:
                 if isinstance(record, QueryAnswer) and record.sender in names:
                     responses.setdefault(record.sender, record.payload)

@@ -1,4 +1,4 @@
-"""The Serf query `rosterd-watch`, which asks each balancer how some nodes do beside the others, and its wire format.
+"""The Serf query `rosterd-watch`, which asks each balancer how some nodes do beside the others, and its format.
 
 The payload is `ID NODE[/SERVICE]...`. A balancer begins to count at the first query with an ID, and forgets an ID that
 is not asked for any more. Nodes that do not fit into one query follow in others with the same ID.
@@ -13,14 +13,12 @@ The figures are totals, so a lost query or response loses nothing. Releases befo
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from rosterd.escaping import printable
 from rosterd.members.validation import NAME
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
-from rosterd.serf.rpc import BALANCERS, serf_errors
-from serf_rpc import QueryAnswer, connect
 
 QUERY: Final = "rosterd-watch"
 
@@ -91,14 +89,3 @@ def _is_valid(service: tuple[str, object]) -> bool:
             return bool(NAME.fullmatch(name)) and are_counts and 0 <= compared <= new and abs(found) < MAX_NUMBER
         case _:
             return False
-
-
-async def responses(
-    address: tuple[str, int], auth_key: str | None, payload: bytes, within_s: float
-) -> AsyncIterator[tuple[str, Counted | str]]:
-    """Yield each balancer's Serf name and response as it arrives, so that a silent one delays no other."""
-    with serf_errors():
-        async with connect(address, auth_key=auth_key) as agent:
-            async for record in agent.query(QUERY, payload, within=within_s, tags=BALANCERS):
-                if isinstance(record, QueryAnswer):
-                    yield record.sender, counted_in(record.payload)

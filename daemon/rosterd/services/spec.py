@@ -448,6 +448,11 @@ class ServiceSettings(Section):
         description="Percentage of the requests of `canary_of` that this service gets, in steps of 0.01; 100 is a "
         "blue/green switch. Required with `canary_of`",
     )
+    canary_rollback: Annotated[bool, SINGULAR] = Field(
+        False,
+        description="Whether a canary that fails more requests than `canary_of` loses its traffic, until its servers "
+        "or `canary_percent` change",
+    )
     allow: rules.Allow = None
     basic_auth_file: rules.BasicAuthFile = None
     rate_limit_per_s: rules.RateLimit = None
@@ -564,6 +569,13 @@ class ServiceSettings(Section):
                 f"leave out {' and '.join(keys)}, or set them there"
             )
         return main
+
+    @field_validator("canary_rollback")
+    @classmethod
+    def _fit_canary_rollback(cls, rolls_back: bool, info: ValidationInfo) -> bool:  # noqa: FBT001
+        if rolls_back and info.data.get("canary_of", "") is None:
+            raise ValueError("is for a canary: move it to the service that has canary_of")
+        return rolls_back
 
     @field_validator("canary_percent")
     @classmethod

@@ -1,0 +1,100 @@
+"""`canary_rollback`: when a canary is worse than its main service, and how long it then goes without requests. Pure.
+
+- A release is a canary's percentage with its servers. A rollback lasts until there is another release.
+- A trial has no end, so it runs in rounds: after one that clears the canary, old successes no longer hide new errors.
+  Each round needs more evidence than the last, so that the chances of a false alarm add up to less than 1 %.
+- At 100 % the main service has no requests. Its last ones stand in, but only for a while: errors change with the hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+from math import log
+from typing import Final, NamedTuple
+
+from rosterd.services.spec import ServiceSettings
+from rosterd.services.table import ServiceTable
+from rosterd.weights.comparison import NOTHING, ODDS, Batches, Comparison, Judgement, total
+from rosterd.weights.ejection import Sample
+
+RECENT: Final = 1000
+"""At least so many of the main service's last requests are remembered."""
+
+AFTER_SWITCH: Final = 10_000
+"""Requests that are judged after a switch to 100 %."""
+
+
+class Release(NamedTuple):
+    percent: float
+    servers: str
+    """A digest of their names, which is the same on each balancer."""
+
+    @classmethod
+    def of(cls, canary: ServiceSettings, servers: Iterable[str]) -> Release:
+        return cls(canary.canary_percent or 0.0, blake2b(" ".join(sorted(servers)).encode(), digest_size=8).hexdigest())
+
+
+class Rollback(NamedTuple):
+    """A release, and the requests that showed it to be worse."""
+
+    release: Release
+    new: Sample
+    old: Sample
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    release: Release
+    recent: tuple[Sample, Sample] = NOTHING, NOTHING
+    """The main service's last requests: a full window, and the one that is being filled."""
+    batches: Batches = Batches()  # noqa: RUF009  frozen
+    round: int = 1
+
+    def after(self, release: Release, new: Sample, old: Sample) -> Trial:
+        """Return the trial with the requests that have ended since the last reading."""
+        full, filling = self.recent[0], total((self.recent[1], old))
+        recent = (filling, NOTHING) if filling.total >= RECENT else (full, filling)
+        if release != self.release:
+            return Trial(release, recent)
+        batches = self.batches.after(new, old if 0 < release.percent < 100 else NOTHING)
+        if batches.closed.evidence <= -log(ODDS):
+            return Trial(release, recent, round=self.round + 1)
+        return replace(self, recent=recent, batches=batches)
+
+    def restarted(self) -> Trial:
+        return Trial(self.release, self.recent)
+
+    @property
+    def is_blind(self) -> bool:
+        """True after a switch with nothing to compare with."""
+        return self.release.percent == 100 and not total(self.recent).total
+
+    @property
+    def rollback(self) -> Rollback | None:
+        found = self.batches.comparison
+        if self.release.percent == 100 and found.new.total <= AFTER_SWITCH:
+            found = Comparison.of(found.new, total(self.recent))
+        is_worse = found.judgement(self.round * (self.round + 1)) is Judgement.WORSE
+        return Rollback(self.release, found.new, found.old) if is_worse else None
+
+
+def withheld(services: Iterable[ServiceSettings], rollbacks: Mapping[str, Rollback], up: Collection[str]) -> set[str]:
+    """Return the canaries that get no requests. Even a worse one serves unless its main service is `up`."""
+    rolled_back = (each for each in services if each.canary_rollback and each.name in rollbacks)
+    return {
+        each.name
+        for each in rolled_back
+        if rollbacks[each.name].release.percent == each.canary_percent and each.canary_of in up
+    }
+
+
+def withholding(table: ServiceTable, canaries: Collection[str]) -> ServiceTable:
+    """Return the table with these canaries at 0 %, which is all that later stages know of a rollback."""
+    if not canaries:
+        return table
+    configured, *others = table.sources
+    zero = {"canary_percent": 0.0}
+    services = tuple(each.model_copy(update=zero) if each.name in canaries else each for each in configured.services)
+    return ServiceTable((replace(configured, services=services), *others))
