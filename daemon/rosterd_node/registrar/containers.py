@@ -85,7 +85,9 @@ def _container(one: Mapping[str, Any], network: str, owner: str) -> Container:
 
 def exposed_ports(described: Mapping[str, Any]) -> tuple[int, ...]:
     """Return the TCP ports that the description of an image or a container exposes."""
-    ports = (re.fullmatch(r"([0-9]+)(?:/tcp)?", one) for one in (described["Config"] or {}).get("ExposedPorts") or ())
+    ports = (
+        re.fullmatch(r"([0-9]+)(?:/tcp)?", one) for one in (described.get("Config") or {}).get("ExposedPorts") or ()
+    )
     return tuple(sorted({int(port[1]) for port in ports if port}))
 
 

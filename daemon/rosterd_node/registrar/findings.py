@@ -24,6 +24,8 @@ KNOWN = ("enable", "role", "port", "weight", "state", *declaration.TAGS)
 FOR_ONE_SERVICE = ("port.", "weight.", "state.", "service.")
 SIMILAR = 0.75
 """One of four letters may differ."""
+SIMILAR_PREFIX = 0.85
+"""`roster` is a slip; `router` is another program's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ def of_labels(container: Container, exposed: Sequence[int]) -> Iterator[Finding]
     labels, name = labels_of(container), container.name
     for label in container.labels:
         if meant := _meant(label):
-            yield Finding("label.misspelt", "warning", name, f"label {quoted(label)} is not known: write {meant}")
+            yield Finding("label.misspelt", "warning", name, f"label {quoted(label)} is not known: is {meant} meant?")
     for key in labels:
         if key in declaration.OPTIONS and not declaration.declares(labels):
             reason = f"label {PREFIX}{key} counts only beside {PREFIX}hosts or {PREFIX}paths: add one, or remove it"
@@ -66,7 +68,7 @@ def of_labels(container: Container, exposed: Sequence[int]) -> Iterator[Finding]
 def _meant(label: str) -> str:
     """Return the known label that this one nearly is; empty if there is none."""
     prefix, _, key = re.sub(r"[._/-]", ".", label, count=1).partition(".")
-    if not get_close_matches(prefix.lower(), [PREFIX[:-1]], cutoff=SIMILAR):
+    if not get_close_matches(prefix.lower(), [PREFIX[:-1]], cutoff=SIMILAR_PREFIX):
         return ""
     kind, dot, suffix = key.partition(".")
     known = [one[:-1] for one in FOR_ONE_SERVICE] if dot else KNOWN

@@ -24,7 +24,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from docker.errors import DockerException, NotFound
+from docker.errors import APIError, DockerException, NotFound
 
 from rosterd_node import declaration, verdicts
 from rosterd_node.agent_settings import GOSSIP_PORT
@@ -175,14 +175,15 @@ class Registrar:
 
     def _exposed_ports(self, container: Container) -> tuple[int, ...]:
         """Return the ports of its image. If that has none or is gone, those of the container, as from `expose`."""
-        ports: tuple[int, ...] = ()
-        with contextlib.suppress(NotFound):
+        try:
             described = self._api.inspect_container(container.id)
-            ports = exposed_ports(described)
-            if len(ports) > 1:
-                image = self._api.inspect_image(described["Image"])  # type: ignore[no-untyped-call]
-                ports = exposed_ports(image) or ports
-        return ports
+        except NotFound:
+            return ()
+        try:
+            image = self._api.inspect_image(described["Image"])  # type: ignore[no-untyped-call]
+        except APIError:
+            image = described
+        return exposed_ports(image) or exposed_ports(described)
 
     def _reconcile_agents(self, listed: Iterable[Container], running: Mapping[str, Container]) -> list[str]:
         """Start and end agents, and return the gossip addresses of those that run."""
@@ -216,7 +217,7 @@ class Registrar:
                 continue
             run.states, health = states_of(member), running[mark].health
             if has_outdated_health(member, running[mark]):
-                self._act(f"{health} {mark}", self._query, f"-node={member.name}", HEALTH_QUERIES[health])
+                self._act(f"{health} {mark}", self._query, 1, f"-node={member.name}", HEALTH_QUERIES[health])
             if run.ask_at is None:
                 run.ask_at = now + ASK_AFTER_S
             elif run.ask_at <= now:
@@ -290,15 +291,16 @@ class Registrar:
     def _ask_balancers(self, member: Member, run: _Run) -> None:
         """Ask whether a balancer acts on a member's labels: once, or again later if none can tell."""
         declared = f"/{member.tags.get('role')}" if declaration.declares(member.tags) else ""
-        responses = self._query(f"-tag=role={BALANCER}", verdicts.QUERY, member.name + declared)
+        responses = self._query(2, f"-tag=role={BALANCER}", verdicts.QUERY, member.name + declared)
         given = [verdicts.verdict_in(response) for response in responses]
         known = [verdict for verdict in given if not verdict.unknown]
         run.ask_at = math.inf if known else time.monotonic() + ASK_AFTER_S
         if known:
             run.findings = [*run.findings, *findings.of_verdicts(member, known)]
 
-    def _query(self, *arguments: str) -> list[str]:
-        reply = self._serf("query", "-format=json", "-no-ack", "-timeout=2s", *arguments)
+    def _query(self, timeout_s: int, *arguments: str) -> list[str]:
+        """Send a query, and return the responses. `serf query` always takes its whole timeout."""
+        reply = self._serf("query", "-format=json", "-no-ack", f"-timeout={timeout_s}s", *arguments)
         return list(json.loads(reply)["Responses"].values()) if reply else []
 
     def _serf(self, *arguments: str) -> str:

@@ -70,7 +70,7 @@ def test_exposed_port_replaces_no_other_and_is_never_a_guess(labels, exposed, po
 @pytest.mark.parametrize(
     "labels",
     [
-        {"rosterd-agent": "me/1", "role": "backend"},
+        {"rosterd-agent": "me/1", "role": "backend", "router.host": "a"},
         {"rosterd.enable": "False", "rosterd.hosts": "a.test", "rosterd.port": "http"},
         {"com.docker.compose.oneoff": "True", "rosterd.role": "backend"},
     ],
@@ -115,14 +115,14 @@ def test_tags_must_fit():
 @pytest.mark.parametrize(
     ("label", "value", "event", "words"),
     [
-        ("rosterd.prot", "80", "label.misspelt", "write rosterd.port"),
-        ("rosterd.host", "a.test", "label.misspelt", "write rosterd.hosts"),
-        ("rosterd.Hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
-        ("rosterd.strip-path", "true", "label.misspelt", "write rosterd.strip_path"),
-        ("rosterd.enabled", "false", "label.misspelt", "write rosterd.enable"),
-        ("rosterd.prot.api", "80", "label.misspelt", "write rosterd.port.api"),
-        ("rostered.hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
-        ("rosterd_hosts", "a.test", "label.misspelt", "write rosterd.hosts"),
+        ("rosterd.prot", "80", "label.misspelt", "is rosterd.port meant"),
+        ("rosterd.host", "a.test", "label.misspelt", "is rosterd.hosts meant"),
+        ("rosterd.Hosts", "a.test", "label.misspelt", "is rosterd.hosts meant"),
+        ("rosterd.strip-path", "true", "label.misspelt", "is rosterd.strip_path meant"),
+        ("rosterd.enabled", "false", "label.misspelt", "is rosterd.enable meant"),
+        ("rosterd.prot.api", "80", "label.misspelt", "is rosterd.port.api meant"),
+        ("rostered.hosts", "a.test", "label.misspelt", "is rosterd.hosts meant"),
+        ("rosterd_hosts", "a.test", "label.misspelt", "is rosterd.hosts meant"),
         ("rosterd.sticky", "cookie", "label.unused", "rosterd.hosts"),
         ("rosterd.zone", "eu", "label.unknown", "match"),
         ("rosterd.check.path", "/up", "label.unknown", "sets nothing"),
