@@ -1,13 +1,13 @@
 """The services stage: gives each revision its table of services, and owns the claims of the declared ones.
 
-Declarations are no edits: nothing is tried or rolled back for them, and they go on while an edit is rejected. A
-candidate sees the same claims under its own settings, but only the last good revision changes them.
+Declarations and the rollback of a canary are no edits: nothing is tried for them, and they go on while an edit is
+rejected. A candidate sees the same claims under its own settings, but only the last good revision changes them.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Literal
@@ -37,23 +37,25 @@ class _Settled:
     """The last settlement under one revision, and what it was made from."""
 
     revision: ConfigRevision
-    permits: Permits
+    permits: Permits | None
+    """None without a block of `[[declared]]`."""
     settlement: Settlement = NOTHING
     claims: Claims | None = None
     demands: Mapping[str, Demand] | None = None
     expires_at: float | None = None
 
 
-def permits_of(revision: ConfigRevision) -> Permits:
-    settings = revision.settings
+def permits_of(revision: ConfigRevision) -> Permits | None:
+    if not (settings := revision.settings).declared:
+        return None
     return Permits(settings.declared, settings.services, settings.proxy.unrouted, revision.section_names)
 
 
 def declared_once(revision: ConfigRevision, members: Table, served: ServersByBackend, claims: Claims) -> ConfigRevision:
     """Return the revision with the services that these members declare at the time 0, for a command."""
-    if not revision.settings.declared:
+    if (permits := permits_of(revision)) is None:
         return revision
-    declarers, permits = Declarers(), permits_of(revision)
+    declarers = Declarers()
     declarers.follow(members, served, claims)
     source = settle(claims, declarers.demands, permits, 0.0).source(permits, declarers.members_with)
     return revision.with_services(ServiceTable.of(revision.settings.services, source))
@@ -77,18 +79,12 @@ class Catalog:
 
     async def update(self, members: Table, served: ServersByBackend, now: float) -> bool:
         """Bring the services of each revision up to date; return whether those of the last good one have changed."""
-        before, rollout = self._rollout.last_good_or_candidate, self._rollout
-        for each in (each for each in (rollout.last_good, rollout.candidate) if each and not each.settings.declared):
-            if (table := self._table(each)) != each.table:
-                rollout.rebind([each.with_services(table)])
-        if not (before.settings.declared or self._rollout.newest.settings.declared):
-            return False
+        before = self._rollout.last_good_or_candidate.table
         self._rollout.rebind(await self._steps.run(partial(self._revisions, members, served, now)))
-        after = self._rollout.last_good_or_candidate
-        if settled := next((each for each in self._settled if each.revision == after), None):
-            self._commit(settled, after.table.errors)
-            await self._save(now)
-        return after.table is not before.table
+        applied = self._settled[0]
+        self._commit(applied)
+        await self._save(now)
+        return applied.revision.table is not before
 
     def forget(self, name: str) -> Literal["forgotten", "in use", "unknown"]:
         """Give up the routes of a service without members."""
@@ -101,36 +97,35 @@ class Catalog:
         return "forgotten"
 
     def _revisions(self, members: Table, served: ServersByBackend, now: float) -> list[ConfigRevision]:
-        self._declarers.follow(members, served, self.claims)
-        known, rollout = self._settled, self._rollout
-        revisions = (each for each in (rollout.last_good, rollout.candidate) if each and each.settings.declared)
+        """Return the last good revision and the candidate, each with its present services."""
         self._settled = [
-            next((one for one in known if one.revision == each), None) or _Settled(each, permits_of(each))
-            for each in revisions
+            next((known for known in self._settled if known.revision == each), None) or _Settled(each, permits_of(each))
+            for each in filter(None, (self._rollout.last_good, self._rollout.candidate))
         ]
-        return [self._bound(each, now) for each in self._settled]
+        if any(each.permits for each in self._settled):
+            self._declarers.follow(members, served, self.claims)
+        for each in self._settled:
+            configured = each.revision.settings.services
+            table = ServiceTable.of(configured, *self._declared(each, now))
+            if (table := withholding(table, self._canaries.withheld(configured))) != each.revision.table:
+                each.revision = each.revision.with_services(table)
+        return [each.revision for each in self._settled]
 
-    def _bound(self, known: _Settled, now: float) -> ConfigRevision:
+    def _declared(self, known: _Settled, now: float) -> Iterator[Source]:
+        if known.permits is None:
+            return
         claims, demands = self.claims, self._declarers.demands
         is_due = known.expires_at is not None and now >= known.expires_at
         if is_due or known.claims is not claims or known.demands is not demands:
             known.settlement = settle(claims, demands, known.permits, now, known.settlement)
             known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
-        source = known.settlement.source(known.permits, self._declarers.members_with)
-        table = self._table(known.revision, source)
-        if table != known.revision.table:
-            known.revision = known.revision.with_services(table)
-        return known.revision
+        yield known.settlement.source(known.permits, self._declarers.members_with)
 
-    def _table(self, revision: ConfigRevision, *others: Source) -> ServiceTable:
-        configured = revision.settings.services
-        return withholding(ServiceTable.of(configured, *others), self._canaries.withheld(configured))
-
-    def _commit(self, settled: _Settled, errors: Iterable[ServiceError]) -> None:
+    def _commit(self, settled: _Settled) -> None:
         if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten
             _log_changes(self.claims, settled.settlement.claims)
             self.claims = settled.claims = settled.settlement.claims
-        known, self._errors = self._errors, frozenset(errors)
+        known, self._errors = self._errors, frozenset(settled.revision.table.errors)
         for each in self._errors - known:
             members = list(each.members[:10])
             log.warning("declaration.refused", service=each.service, members=members, reason=each.text)
