@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import structlog
 
-from rosterd import compat
 from rosterd.errors import SettingsError
 from rosterd.paths import override_files
 from rosterd.settings import Settings, keep_what_needs_restart, load
 from rosterd.settings.overrides import Overrides
 from rosterd.system.file_reader import FilesHang, read_within
-from rosterd.system.files import read_regular, replace_file
+from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
 
@@ -26,44 +25,34 @@ GOOD_OVERRIDES = "last-good.overrides.json"
 
 
 class GoodOverrides:
-    """The overrides of the last settings that HAProxy was proven to run. A newer or damaged copy is never replaced."""
+    """The overrides of the last settings that HAProxy was proven to run."""
 
     def __init__(self, state_dir: Path) -> None:
-        self._path = state_dir / GOOD_OVERRIDES
+        self._file = StoredJson(state_dir / GOOD_OVERRIDES, _overrides_in)
         self._kept: Overrides | None = None
         self._error = ""
 
     def read(self) -> Overrides | None:
         """Return the copy; None if there is none. Raises OSError or ValueError if it cannot be used."""
-        try:
-            stored = json.loads(read_regular(self._path))
-        except FileNotFoundError:
-            return None
-        if problem := compat.version_error(stored.get("version") if isinstance(stored, dict) else None):
-            raise ValueError(f"the file {problem}")
-        match stored:
-            case {"files": dict(files)} if all(isinstance(table, dict) for table in files.values()):
-                return Overrides({Path(name): table for name, table in files.items()})
-            case _:
-                raise ValueError("the file is damaged")
+        return self._file.read()
 
     async def keep(self, overrides: Overrides) -> None:
         """Store proven overrides. A failure is logged, and the next call tries again."""
         if overrides is self._kept or not override_files(os.environ):
             return
+        files = {str(path): table for path, table in overrides.tables.items()}
         try:
-            await asyncio.to_thread(self._write, overrides)
+            await asyncio.to_thread(self._file.write, {"files": files})
         except (OSError, ValueError) as error:
             if str(error) != self._error:
-                log.warning("settings.backup_failed", file=str(self._path), error=str(error))
+                log.warning("settings.backup_failed", file=str(self._file.path), error=str(error))
             self._error = str(error)
         else:
             self._kept, self._error = overrides, ""
 
-    def _write(self, overrides: Overrides) -> None:
-        self.read()
-        files = {str(path): table for path, table in overrides.tables.items()}
-        replace_file(self._path, json.dumps({"version": 1, "files": files}, indent=1).encode())
+
+def _overrides_in(stored: Any) -> Overrides:  # noqa: ANN401  any JSON value
+    return Overrides({Path(name): dict(table.items()) for name, table in stored["files"].items()})
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from typing import Final
+from typing import Any, Final
 
 import structlog
 
-from rosterd import compat
 from rosterd.errors import ProxyError, SerfError
 from rosterd.escaping import shown_name
 from rosterd.members.table import ROLE
@@ -23,7 +22,7 @@ from rosterd.serf.rpc import ask_balancers
 from rosterd.services.route_map import MAINTENANCE
 from rosterd.settings import Settings
 from rosterd.system.event_loop import next_time
-from rosterd.system.files import read_regular, replace_file
+from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
 
@@ -41,11 +40,11 @@ class Maintenance:
     def __init__(self, settings: Settings, reconciler: Reconciler) -> None:
         self._serf, self._reconciler = settings.serf, reconciler
         self._haproxy = HAProxySocket(settings.proxy.runtime_socket, HAPROXY_WITHIN_S)
-        self._path = settings.proxy.state_dir / FILE
+        self._file = StoredJson(settings.proxy.state_dir / FILE, _switches_in)
         self._switches = Switches()
         self._writing = asyncio.Lock()
         try:
-            self._switches = self._read()
+            self._switches = self._file.read() or Switches()
         except (OSError, ValueError) as error:
             self._note_file_error(error)
         reconciler.decider.in_maintenance = self._switches.services
@@ -91,7 +90,8 @@ class Maintenance:
         self._reconciler.wake("operator")
         try:
             async with self._writing:
-                await asyncio.to_thread(self._write)
+                fields = {"at": self._switches.version, "services": sorted(self._switches.services)}
+                await asyncio.to_thread(self._file.write, fields)
         except (OSError, ValueError) as error:
             self._note_file_error(error)
 
@@ -110,28 +110,16 @@ class Maintenance:
             return query.SERVING
         return query.BY_KEY if service.maintenance else query.CLOSED
 
-    def _read(self) -> Switches:
-        """Raises OSError, or ValueError if the file is newer or damaged."""
-        try:
-            found = json.loads(read_regular(self._path))
-            if problem := compat.version_error(found["version"]):
-                raise ValueError(problem)  # noqa: TRY301  gets the same remedy
-            return message_in(json.dumps({**found, "service": "", "state": ""}).encode()).switches
-        except FileNotFoundError:
-            return Switches()
-        except (ValueError, LookupError, TypeError, RecursionError, InvalidPayload) as error:
-            raise ValueError(f"cannot be used ({error}): remove the file, and rosterd writes a new one") from error
-
-    def _write(self) -> None:
-        """Raises what `_read` does: a file that is newer or damaged is never replaced."""
-        self._read()
-        switches = self._switches
-        content = {"version": 1, "at": switches.version, "services": sorted(switches.services)}
-        replace_file(self._path, f"{json.dumps(content)}\n".encode())
-
     def _note_file_error(self, error: Exception) -> None:
         effect = "after a restart, services are in maintenance only if another balancer says so"
-        log.warning("maintenance.backup_failed", error=f"{self._path}: {error}", effect=effect)
+        log.warning("maintenance.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
+
+
+def _switches_in(stored: Any) -> Switches:  # noqa: ANN401  any JSON value
+    try:
+        return message_in(json.dumps({**stored, "service": "", "state": ""}).encode()).switches
+    except InvalidPayload as error:
+        raise ValueError(str(error)) from None
 
 
 def _other_balancers(snapshot: Snapshot) -> frozenset[str]:

@@ -1,19 +1,14 @@
-"""The claims of declared services in the state directory, so that each route keeps its owner over a restart.
-
-A file that is newer or damaged is reported and never replaced. The services then come from the members alone.
-"""
+"""The claims of declared services in the state directory, so that each route keeps its owner over a restart."""
 
 from __future__ import annotations
 
-import json
 import time
 from pathlib import Path
 from typing import Any, Final
 
-from rosterd import compat
 from rosterd.services.claims import Claim, Claims
 from rosterd.services.routes import Route
-from rosterd.system.files import read_regular, replace_file
+from rosterd.system.stored_json import StoredJson
 from rosterd_node.declaration import OPTIONS, Declaration, parse
 
 NAME: Final = "declared-services.json"
@@ -27,26 +22,16 @@ class ClaimsFile:
 
     def read(self, now: float) -> Claims:
         """Raises OSError, or ValueError if the file is newer or damaged."""
-        try:
-            content = read_regular(self.path)
-        except FileNotFoundError:
-            return {}
-        remedy = "remove the file, and rosterd writes a new one"
-        try:
-            found = json.loads(content)
-            if problem := compat.version_error(found["version"]):
-                problem = f"the file {problem}; or {remedy}"
-            else:
-                return {role: _claim(role, row, now) for role, row in found["services"].items()}
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
-            problem = f"the file is damaged ({error!r:.200}): {remedy}"
-        raise ValueError(problem)
+        return self._stored(now).read() or {}
 
     def write(self, claims: Claims, now: float) -> None:
         """Raises what `read` does."""
-        self.read(now)
-        rows = {role: _row(claim, now) for role, claim in sorted(claims.items())}
-        replace_file(self.path, f"{json.dumps({'version': 1, 'services': rows}, indent=1)}\n".encode())
+        self._stored(now).write({"services": {role: _row(claim, now) for role, claim in sorted(claims.items())}})
+
+    def _stored(self, now: float) -> StoredJson[Claims]:
+        return StoredJson(
+            self.path, lambda found: {role: _claim(role, row, now) for role, row in found["services"].items()}
+        )
 
 
 def _row(claim: Claim, now: float) -> dict[str, object]:

@@ -48,9 +48,10 @@ def test_key_is_refused_on_a_service_that_is_no_canary() -> None:
 @pytest.mark.parametrize("content", [b"", b"[]", b'{"version": 2}', b'{"version": 1, "canaries": {"a": {}}}'])
 def test_file_that_is_newer_or_damaged_is_not_replaced(tmp_path: Path, content: bytes) -> None:
     rollbacks = {"next": Rollback(SOME, Sample(5, 5), Sample(50, 1))}
-    rollback_file.write(tmp_path, rollbacks)
-    assert rollback_file.read(tmp_path) == rollbacks
-    (tmp_path / rollback_file.NAME).write_bytes(content)
-    with pytest.raises(ValueError, match="remove it"):
-        rollback_file.write(tmp_path, {})
-    assert (tmp_path / rollback_file.NAME).read_bytes() == content
+    file = rollback_file.stored_in(tmp_path)
+    file.write(rollback_file.fields_of(rollbacks))
+    assert file.read() == rollbacks
+    file.path.write_bytes(content)
+    with pytest.raises(ValueError, match="remove the file"):
+        file.write(rollback_file.fields_of({}))
+    assert file.path.read_bytes() == content

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
@@ -24,6 +25,7 @@ from rosterd.reconcile.watches import rollback_file
 from rosterd.reconcile.watches.outlier_watch import COUNTS_WITHIN_S
 from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.services.spec import ServiceSettings
+from rosterd.system.stored_json import OF_DAMAGE
 from rosterd.weights.canary import Release, Rollback, Trial, withheld
 from rosterd.weights.comparison import Comparison, Ledger, total
 
@@ -58,12 +60,13 @@ class CanaryWatch:
         self._rollout, self._haproxy = rollout, haproxy
         self._served, self._changed = served, changed
         proxy = rollout.last_good_or_candidate.settings.proxy
-        self._socket, self._state_dir = HAProxySocket(proxy.runtime_socket, COUNTS_WITHIN_S), proxy.state_dir
+        self._socket = HAProxySocket(proxy.runtime_socket, COUNTS_WITHIN_S)
+        self._file = rollback_file.stored_in(proxy.state_dir)
         self._trials: dict[str, Trial] = {}
         self._ledger = Ledger()
         self._must_tell = asyncio.Event()
         try:
-            self.rollbacks = rollback_file.read(self._state_dir)
+            self.rollbacks = self._file.read() or {}
         except (OSError, ValueError) as error:
             self._log_file_error(error)
         self._saved: Mapping[str, Rollback] = self.rollbacks
@@ -88,7 +91,7 @@ class CanaryWatch:
             self._must_tell.clear()
             for name, rollback in self.rollbacks.items():
                 with contextlib.suppress(SerfError):  # the subscription reports an agent that does not respond
-                    await send(rollback_file.encoded({name: rollback}))
+                    await send(json.dumps(rollback_file.fields_of({name: rollback})).encode())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(TELL_EVERY_S if self.rollbacks else None):
                     await self._must_tell.wait()
@@ -96,8 +99,8 @@ class CanaryWatch:
     async def answer(self, payload: bytes) -> bytes:
         """Take over another balancer's rollback."""
         try:
-            told = rollback_file.decoded(payload)
-        except ValueError as error:
+            told = rollback_file.rollbacks_in(json.loads(payload))
+        except OF_DAMAGE as error:
             raise InvalidPayload(str(error)) from None
         for name, canary in self._canaries().items():
             if name in told and name not in self.rollbacks and told[name].release == self._release(canary):
@@ -166,10 +169,10 @@ class CanaryWatch:
         if self.rollbacks is not self._saved:
             self._saved = self.rollbacks
             try:
-                await asyncio.to_thread(rollback_file.write, self._state_dir, self._saved)
+                await asyncio.to_thread(self._file.write, rollback_file.fields_of(self._saved))
             except (OSError, ValueError) as error:
                 self._log_file_error(error)
 
     def _log_file_error(self, error: Exception) -> None:
         effect = "after a restart, a canary that was rolled back gets requests until it is judged again"
-        log.warning("canary.backup_failed", error=f"{self._state_dir / rollback_file.NAME}: {error}", effect=effect)
+        log.warning("canary.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
