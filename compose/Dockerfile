@@ -198,7 +198,7 @@ COPY --from=registrar-packages /opt/venv /opt/venv/
 COPY haproxy/__init__.py haproxy/
 COPY haproxy/node haproxy/node/
 COPY daemon/rosterd_node daemon/rosterd_node/
-COPY compose/__init__.py compose/registrar.py compose/registrar-agent compose/
+COPY compose/__init__.py compose/registrar.py compose/
 # The group of Docker's socket differs from host to host. The agents run as rosterd.
 USER root
 ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.registrar"]
