@@ -104,6 +104,12 @@ def test_rate_limit_allows_a_burst_for_each_client_and_service(edge, webs):
     assert edge.get("/", "a.test", "X-Forwarded-For: 2001:db8::1", source=PROXY).headers["retry-after"] == "100"
 
 
+def test_rate_limit_counts_wrong_passwords_but_not_the_challenge(edge, webs):
+    edge.start(served_by(webs[0], name="app", basic_auth_file=edge.users, rate_limit_per_s=0.01, rate_limit_burst=2))
+    sent = "A: b", "A: b", "A: b", credentials(), credentials("eve"), credentials()
+    assert [edge.get("/", "a.test", each).status for each in sent] == [401, 401, 401, 200, 401, 429]
+
+
 def test_client_that_keeps_trying_gets_its_rate(edge, webs):
     edge.start(served_by(webs[0], name="app", rate_limit_per_s=20, rate_limit_burst=3))
     began, passed = time.monotonic(), 0

@@ -83,6 +83,21 @@ def test_password_file_is_followed_and_never_opens_the_service(tmp_path):
         assert "t0ken" not in recording
 
 
+def test_service_that_moves_under_a_block_with_rules_is_closed_until_the_reload_brings_them(tmp_path):
+    def is_refused():
+        status = status_of(balancer, "", "shop.inner.test")
+        assert status in {403, 404, 503}
+        return status == 403
+
+    blocks = [{"hosts": ["*.open.test"]}, {"hosts": ["*.inner.test"], "allow": ["10.0.0.0/8"]}]
+    with configured(tmp_path, declared=blocks, services=[], reload={"debounce_s": 1}) as balancer:
+        balancer.start()
+        web = balancer.add_web(role="shop", hosts="shop.open.test")
+        wait_status(balancer, 200, "", "shop.open.test")
+        web.agent.set_tags(hosts="shop.inner.test")
+        balancer.until(is_refused, "the rules")
+
+
 @pytest.fixture
 def pair(tmp_path):
     services = [{"name": "nodes", "allow": ["127.0.0.0/8"]}, {"name": "other", "hosts": ["other.test"]}]

@@ -367,7 +367,8 @@ def _stages_of_url(
     of_acme = acme_stages(report.acme, parts.scheme, host, path)
     yield from (Stage(name=name, holds=holds, text=text, setting="acme.enabled") for name, holds, text in of_acme)
     if parts.scheme == "http" and is_redirected(report, host, path) and not is_challenge:
-        yield _passes("redirect", "clients get 301 to HTTPS, where the next stages apply", setting="tls.redirect")
+        text = "the same redirect leads to HTTPS" if moved else "clients get 301 to HTTPS, where the next stages apply"
+        yield _passes("redirect", text, setting="tls.redirect")
     found = Router(report.services, report.unrouted, report.service_table.fences).matching(host, path)
     route, name = found[0] if found else (DEFAULT, None)
     if name is None:
