@@ -516,7 +516,7 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     warnings += unintended_default(loaded.services, loaded.proxy.unrouted)
     revision = revision.with_samples()
     samples = [in_each_service(revision.services, servers) for servers in ((), SAMPLES)]
-    texts = [asyncio.run(renderer.desired(revision, backends)).text for backends in samples]
+    texts = [asyncio.run(_text_of(renderer, revision, backends)) for backends in samples]
     warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
     if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
         warnings.append(
@@ -536,6 +536,10 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
     return 0
+
+
+async def _text_of(renderer: Renderer, revision: ConfigRevision, backends: tuple[Backend, ...]) -> str:
+    return (await renderer.desired(revision, backends)).text
 
 
 async def _gossip_is_open(loaded: Settings) -> bool:

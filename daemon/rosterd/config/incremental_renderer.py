@@ -165,11 +165,8 @@ class _Rendered:
         return cls(frame, tuple(kept.get(each.service) or _without_servers(each) for each in backends), lines, options)
 
     def has_frame_for(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> bool:
-        known = self.frame.revision
-        return (
-            known == revision
-            and known.has_surroundings_of(revision)
-            and all(_shape(old) == _shape(new) for old, new in _changed_backends(self.backends, backends))
+        return self.frame.revision.renders_like(revision) and all(
+            _shape(old) == _shape(new) for old, new in _changed_backends(self.backends, backends)
         )
 
     def after(self, backends: tuple[Backend, ...], changes: Sequence[_Change], lines: Iterable[str]) -> _Rendered:

@@ -174,10 +174,10 @@ class ConfigRevision:
         """Return the same revision with a sample service for each block of `[[declared]]`, for `haproxy -c`."""
         return self.with_services(ServiceTable.of(self.settings.services, Source(self.findings.samples)))
 
-    def has_surroundings_of(self, other: ConfigRevision) -> bool:
-        """True if both have the same services, balancers and maintenance."""
+    def renders_like(self, other: ConfigRevision) -> bool:
+        """True if both are the same revision, with the same services, balancers and maintenance."""
         is_same = (self.balancers, self.in_maintenance) == (other.balancers, other.in_maintenance)
-        return is_same and self.table is other.table
+        return is_same and self.table is other.table and self == other
 
     def _tried_as(self, service: ServiceSettings) -> str:
         return self.findings.samples[service.block].name if isinstance(service, DeclaredService) else service.name

@@ -37,6 +37,8 @@ class Rendering:
         """The key of the current iteration; empty outside of one that is cached."""
         self._variables, self._known = variables, known
         self._found: dict[str, str] = {}
+        self._digests: dict[int, str] = {}
+        """That of each service, by its identity: several loops need it."""
 
     def text(self, template: Template, max_text: int, kind: type[Reusing]) -> str:
         """Run the template, and leave the iterations of this run in `known`. Raises `TemplateError`."""
@@ -59,12 +61,14 @@ class Rendering:
     def _missing(
         self, items: Iterable[object], loop: str, reads: Iterable[str], known: Mapping[str, str]
     ) -> Iterator[object]:
-        basis = blake2b(pickled((loop, [getattr(self._variables, name) for name in reads])), digest_size=16).digest()
+        basis = _digest((loop, [getattr(self._variables, name) for name in reads]))
         for item in items:
             if type(item) is not ServiceView:
                 yield item
                 continue
-            key = blake2b(basis + pickled(item), digest_size=16).hexdigest()
+            if id(item) not in self._digests:
+                self._digests[id(item)] = _digest(item)
+            key = basis + self._digests[id(item)]
             if (text := known.get(key)) is None:
                 self.key, begin = key, len(self.pieces)
                 yield item
@@ -72,6 +76,11 @@ class Rendering:
                 del self.pieces[begin:]
             self.pieces.append(text)
             self._found[key] = text
+
+
+def _digest(value: object) -> str:
+    """Unlike `==`, this tells 1 from 1.0 and one order of a mapping from another, as a template does."""
+    return blake2b(pickled(value), digest_size=16).hexdigest()
 
 
 _RENDERING: ContextVar[Rendering] = ContextVar("rendering")

@@ -126,7 +126,7 @@ def advance(
     """Return the table after one reply of the agent, and the changes from the old table, ordered by name.
 
     `served` are the names of all servers that are configured now: the table keeps their members even if the reply does
-    not list them. All members are parsed again if the `TagRules` of the `services` have changed.
+    not list them. Members are parsed again if the `TagRules` of the `services` have changed for them.
     """
     rules = TagRules.of(services)
     is_same_validation = table.rules == rules
@@ -135,7 +135,8 @@ def advance(
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        following = _next_entry(name, old, record, now, rules, is_same_validation=is_same_validation)
+        is_alike = is_same_validation or rules.validate_alike(table.rules, record)
+        following = _next_entry(name, old, record, now, rules, is_same_validation=is_alike)
         if following is not None:
             entries[name] = following
             changes.extend(_changes(old, following) if following is not old else ())

@@ -127,6 +127,10 @@ class TagRules:
         services = tuple(services)
         return cls(frozenset([each.name for each in services]), tuple([each for each in services if each.tags]))
 
+    def validate_alike(self, other: TagRules, record: MemberRecord) -> bool:
+        """True if both rules give the same result: the names of services matter only for tags such as `port.NAME`."""
+        return self.tagged == other.tagged and not any(b"." in key for key in record.tags)
+
 
 NO_RULES = TagRules()
 

@@ -142,10 +142,10 @@ def _following(found: Generation, last: Generation | None, before: Generation | 
     old_servers = (before or last).servers
     are_same = old_servers.keys() == found.servers.keys() and all(
         (old := old_servers[service].get(name)) is not None
-        and (new := here.get(name)) is not None
+        and (new := found.servers[service].get(name)) is not None
         and _row(service, old, found.unweighted) == _row(service, new, found.unweighted)
-        for service, here in found.servers.items()
-        for name in changed_keys(old_servers[service], here)
+        for service in changed_keys(old_servers, found.servers)
+        for name in changed_keys(old_servers[service], found.servers[service])
     )
     return last if are_same else found
 

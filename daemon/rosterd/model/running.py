@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from typing import Final
 
-from rosterd.model.layered import with_changes
+from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.member import Address, AdminState
 from rosterd.model.server import ServerKey
 
@@ -138,12 +139,40 @@ class Running:
     def without(self, keys: Collection[ServerKey]) -> Running:
         if not keys:
             return self
-        gone: dict[str, list[str]] = {}
-        for service, name in keys:
-            if service in self.backends:
-                gone.setdefault(service, []).append(name)
-        backends = {service: with_changes(self.backends[service], {}, names) for service, names in gone.items()}
-        return replace(self, backends={**self.backends, **backends})
+        return replace(self, backends=_MEMBERS_ONLY.of(self.backends, frozenset(keys)))
+
+
+_Backends = Mapping[str, Mapping[str, RunningServer]]
+
+
+class _MembersOnly:
+    """Removes static servers. With a backup server in each of a thousand services, only the changed ones are visited.
+
+    The others keep their identity, by which later stages skip them. Thread-safe: its state is replaced as one value.
+    """
+
+    def __init__(self) -> None:
+        self._last: tuple[frozenset[ServerKey], Mapping[str, list[str]], _Backends, _Backends] = frozenset(), {}, {}, {}
+
+    def of(self, backends: _Backends, keys: frozenset[ServerKey]) -> _Backends:
+        last_keys, names, last_backends, last = self._last
+        changed = changed_keys(last_backends, backends)
+        if keys != last_keys:
+            changed |= {service for service, _ in keys ^ last_keys}
+            names = defaultdict(list)
+            for service, name in keys:
+                names[service].append(name)
+        found = dict(last)
+        for service in changed:
+            if service in backends:
+                found[service] = with_changes(backends[service], {}, names.get(service, ()))
+            else:
+                found.pop(service, None)
+        self._last = keys, names, backends, found
+        return found
+
+
+_MEMBERS_ONLY = _MembersOnly()
 
 
 def was_reset(before: int, after: int) -> bool:

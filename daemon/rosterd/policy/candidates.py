@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Final, TypeAlias
 
 from rosterd.members.table import Matching
@@ -77,16 +78,20 @@ def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
 
 def ambiguous_ports(services: Iterable[ServiceSettings]) -> Iterator[str]:
     """Yield a warning for each service in which the tag `port` counts for only some of the members."""
-    earlier: list[ServiceSettings] = []
-    for service in services:
-        if not any(each.match and each.match.items() <= service.match.items() for each in earlier):
-            for other in (each for each in earlier if each.port != service.port and _overlap(each, service)):
+    matching = Matching(services)
+    earlier: dict[tuple[str, str], dict[int, list[tuple[int, ServiceSettings]]]] = {}  # by tag and port
+    for number, service in enumerate(matching.services):
+        tags = service.match.items()
+        if tags and matching.services_of(service.match)[0] is service:  # no earlier one has all of its members
+            by_port = (each for tag in tags for each in earlier.get(tag, {}).items())
+            others = (each for port, some in by_port if port != service.port for each in some)
+            if found := min((each for each in others if _overlap(each[1], service)), key=itemgetter(0), default=None):
                 yield (
                     f"services: in {service.name}, the tag `port` counts only for members that do not match "
-                    f"{other.name}: give the members the tag port.{service.name}"
+                    f"{found[1].name}: give the members the tag port.{service.name}"
                 )
-                break
-        earlier.append(service)
+        for tag in tags:
+            earlier.setdefault(tag, {}).setdefault(service.port, []).append((number, service))
 
 
 def _overlap(one: ServiceSettings, other: ServiceSettings) -> bool:

@@ -8,6 +8,7 @@ spare or in a manual state. Of all other servers the rules know only how many th
   cluster may be held.
 - A member affects the services that its tags match, before or after, and those that treat it specially. All others stay
   as they are, because health matters only for servers that are held or have just been drained.
+- A service that comes, goes or changes counts as a change of each of its members.
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from rosterd.members.table import Table, alive_address, changed_names
+from rosterd.members.table import Matching, Table, alive_address, changed_names
 from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports
+from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports, matching_members
 from rosterd.policy.decision import Decision
 from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
 from rosterd.policy.hold import Held, isolation, next_end
@@ -35,6 +36,7 @@ class Past:
     table: Table
     view: PolicyInput
     decision: Decision
+    ports: Ports
 
 
 def decide_changes(
@@ -42,15 +44,19 @@ def decide_changes(
 ) -> Decision | None:
     """Return the decision for all services, or None if `decide` has to make it.
 
-    `ports` and `limits` are those of the past decision.
+    `limits` are those of the past decision.
     """
-    if not _has_same_basis(past, view):
+    edited = _edited_services(past.ports, ports)
+    if edited is None or not _has_same_basis(past, view, {each.name for each in edited}):
         return None
     changed = changed_names(past.table, table)
+    if edited:
+        changed = changed.union(*matching_members(table.entries, Matching(edited)).values())
     addresses = {address for name in changed if (address := alive_address(table.entries.get(name))) is not None}
     neighbours = changed.union(*(table.alive_at[address] for address in addresses))
     matches = _matches(past, table, ports, view, neighbours)
-    concerned = _by_service(chain(_special(past, view), _held_at(past.decision, addresses), matches))
+    known = chain(_special(past, view), _held_at(past.decision, addresses), _known_in(past.decision, edited))
+    concerned = _by_service(chain(known, matches))
     reason = isolation(table, view, limits, _with_held(concerned, past.decision))
     guarded = bool(reason) and not view.guard_overridden
     for key in _ended_holds(past, view, changed, now, guarded=guarded):
@@ -59,8 +65,8 @@ def decide_changes(
     earlier = replace(rules, table=past.table, view=past.view)
     if any(rules.minimum_of(each) != earlier.minimum_of(each) for each in ports.pairs.values()):
         return None
-    backends, taken, results = list(past.decision.backends), dict(past.decision.taken), list[ServiceDecision]()
-    full = past.decision.left_out
+    backends, taken = _backends_of(past, ports)
+    full, results = past.decision.left_out, list[ServiceDecision]()
     for place, service in enumerate(ports.matching.services):
         if service.name not in concerned and service.name not in full:
             continue
@@ -71,7 +77,7 @@ def decide_changes(
         except NeedsFullDecision:
             return None
         backends[place], taken[service.name] = _after(backend, before, names, result.servers)
-    held = _held_after(past.decision, concerned, tuple(hold for result in results for hold in result.held))
+    held = _held_after(past.decision, backends, concerned, tuple(hold for result in results for hold in result.held))
     exclusions = tuple(chain.from_iterable(result.exclusions for result in results))
     if exclusions == past.decision.exclusions:
         exclusions = past.decision.exclusions  # later stages compare by identity
@@ -87,14 +93,43 @@ def decide_changes(
     ).following(past.decision, taken)
 
 
-def _has_same_basis(past: Past, view: PolicyInput) -> bool:
+def _edited_services(old: Ports, new: Ports) -> list[ServiceSettings] | None:
+    """Return the services that only one side has in this form; None if their order or the canaries have changed."""
+    if old is new:
+        return []
+    before, after = ({each.name: each for each in side.matching.services} for side in (old, new))
+    kept = {name: None for name, each in after.items() if (known := before.get(name)) is each or known == each}
+    if old.pairs != new.pairs or list(kept) != [name for name in before if name in kept]:
+        return None
+    return [each for side in (before, after) for name, each in side.items() if name not in kept]
+
+
+def _known_in(decision: Decision, services: Iterable[ServiceSettings]) -> Iterator[ServerKey]:
+    """Yield the members that these services serve, or have no room for."""
+    for name in (each.name for each in services):
+        yield from ((name, each) for each in chain(decision.lines.get(name, ()), decision.left_out.get(name, ())))
+
+
+def _backends_of(past: Past, ports: Ports) -> tuple[list[Backend], dict[str, InUse]]:
+    """Return the past backend of each present service, and its index."""
+    decision = past.decision
+    if ports is past.ports:
+        return list(decision.backends), dict(decision.taken)
+    known = {each.service: each for each in decision.backends}
+    backends = [known.get(each.name) or Backend(each.name, ()) for each in ports.matching.services]
+    return backends, {each.service: decision.taken.get(each.service) or InUse.of(()) for each in backends}
+
+
+def _has_same_basis(past: Past, view: PolicyInput, edited: set[str]) -> bool:
     """Return whether the input continues the past decision, and nothing has changed that affects all servers."""
     before = past.view
+    old_static, static = before.template_servers, view.template_servers
     return (
         view.served is past.decision.lines
         and not view.tracked_services
         and not before.tracked_services
-        and (view.own, view.template_servers, view.refused) == (before.own, before.template_servers, before.refused)
+        and (view.own, view.refused) == (before.own, before.refused)
+        and all(old_static.get(name) == static.get(name) for name in changed_keys(old_static, static) - edited)
     )
 
 
@@ -121,6 +156,8 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
             yield each.service, each.name
             if each.by:
                 yield each.service, each.by
+    for service, full in decision.left_out.items():  # a server that has just lost its room may be no candidate now
+        yield from ((service, name) for name in past.view.served.get(service, ()) if name in full)
     yield from past.view.overrides
     yield from view.overrides
 
@@ -153,14 +190,16 @@ def _review_at(
     return past.review_at if is_same else next_end(held, exclusions, limits, now)
 
 
-def _held_after(past: Decision, concerned: Mapping[str, set[str]], new: tuple[Held, ...]) -> tuple[Held, ...]:
+def _held_after(
+    past: Decision, backends: Iterable[Backend], concerned: Mapping[str, set[str]], new: tuple[Held, ...]
+) -> tuple[Held, ...]:
     """Return the holds after those of the concerned members have been decided again; the same object if none has."""
     if not new and not any(
         name in past.holds.get(service, ()) for service, names in concerned.items() for name in names
     ):
         return past.held
     held = [each for each in past.held if each.name not in concerned.get(each.service, ())]
-    place = {backend.service: number for number, backend in enumerate(past.backends)}
+    place = {backend.service: number for number, backend in enumerate(backends)}
     return tuple(sorted([*held, *new], key=lambda hold: (place[hold.service], hold.name)))
 
 

@@ -18,7 +18,7 @@ import socket
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import TypeAlias
@@ -174,6 +174,7 @@ def try_start(text: str, held: str | None, seen_by: ProcessContext | None, versi
     try_new_listeners(needs, held, seen_by, shown_as)
 
 
+@lru_cache(maxsize=2)  # the text of one reload is the held one of the next
 def needs_of(text: str) -> Needs:
     return read_needs(text, socket.gethostname())
 

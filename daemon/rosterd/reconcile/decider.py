@@ -87,7 +87,7 @@ class Decider:
         self._clock = clock
         self._failure: _Failure | None = None
         self._last_good_outcome: Outcome | None = None
-        """The outcome by the last good revision while a candidate is on trial."""
+        """The newest outcome by the last good revision, which is the fallback while a candidate is on trial."""
         self._guard_overridden = False
         self._desired_before: Desired | None = None
         self._history = EndpointHistory()
@@ -296,7 +296,7 @@ class Decider:
         return None if end is None else max(0.0, round(end - self._clock(), 3))
 
     def commit(self, outcome: Outcome) -> None:
-        decision = outcome.decision
+        decision, self._last_good_outcome = outcome.decision, outcome
         if decision is self.decision:
             return
         log_decision(self.decision, decision, self._kept_for_s if not decision.guard else lambda _: None)

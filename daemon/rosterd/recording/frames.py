@@ -80,10 +80,8 @@ class FrameEncoder:
 def _differences(before: _Values, after: _Values, encode: Callable[[Any], Json]) -> tuple[dict[str, Json], list[str]]:
     """Return the values that are new or different, as JSON, and the keys that are gone."""
     new, gone = {}, []
-    for service in sorted(before.keys() | after.keys()):
+    for service in sorted(changed_keys(before, after)):
         old, now = before.get(service, {}), after.get(service, {})
-        if old is now or not (old or now):
-            continue  # as in most sections
         changed = {_key(key) if service == "" else f"{service}/{key}": key for key in changed_keys(old, now)}
         for name in sorted(changed):
             key = changed[name]

@@ -32,6 +32,7 @@ class Balancer:
 
     def __init__(self, services: tuple[ServiceSettings, ...] = (NODES,), limits: PolicySettings = LIMITS) -> None:
         self.services, self.limits = services, limits
+        self.ports = Ports(services)
         self.table: Table = EMPTY
         self.view = PolicyInput(served={}, answering={}, health_score=0)
         self.decision: Decision | None = None
@@ -62,17 +63,18 @@ class Balancer:
             answered=self.answered,
             **(view or {}),  # type: ignore[arg-type]
         )
+        ports = self.ports if self.ports.matching.services == self.services else Ports(self.services)
         decision = decide(table, self.services, following, self.limits, self.now)
         if self.decision is not None:
-            past = Past(self.table, self.view, self.decision)
-            by_change = decide_changes(past, table, Ports(self.services), following, self.limits, self.now)
+            past = Past(self.table, self.view, self.decision, self.ports)
+            by_change = decide_changes(past, table, ports, following, self.limits, self.now)
             if by_change is not None:
                 assert by_change == decision
                 assert (by_change.taken, by_change.holds) == (decision.taken, decision.holds)
                 assert by_change.loose_holds == decision.loose_holds
                 self.by_change += 1
                 decision = by_change
-        self.table, self.view, self.decision = table, following, decision
+        self.table, self.view, self.decision, self.ports = table, following, decision, ports
         return decision
 
 
@@ -145,7 +147,20 @@ def test_incremental_decision_for_single_members_equals_the_complete_one(max_ser
     assert incremental > sum(map(len, sequences)) / 2
 
 
-def run(sequence: list[Event], max_servers: int, limits: PolicySettings = LIMITS) -> Balancer:
+def test_incremental_decision_for_other_services_equals_the_complete_one():
+    """Services come, go and change, which moves the tag `port` to others, while members do all of the above."""
+    rng = Random(1)  # noqa: S311  a seeded test
+    edits = [{}, {}, {"port": 81}, {"max_servers": 2}, {"match": {"role": "other"}}, {"min_servers": 3}]
+
+    def services():
+        return tuple(each.model_copy(update=rng.choice(edits)) for each in SERVICES if rng.random() < 0.8)
+
+    sequences = [[random_event(rng) for _ in range(12)] for _ in range(60)]
+    incremental = sum(run(sequence, 1_000, services=services).by_change for sequence in sequences)
+    assert incremental > sum(map(len, sequences)) / 2
+
+
+def run(sequence: list[Event], max_servers: int, limits: PolicySettings = LIMITS, services=None) -> Balancer:
     balancer = Balancer((NODES.model_copy(update={"max_servers": max_servers}), *SERVICES[1:]), limits)
     members = {number: web(number) for number in _NUMBERS[:4]}
     for _ in range(2):
@@ -155,6 +170,7 @@ def run(sequence: list[Event], max_servers: int, limits: PolicySettings = LIMITS
         members[event.number] = web(event.number, event.status, **event.tags)._replace(address=place)
         if event.status == "gone":
             del members[event.number]
+        balancer.services = services() if services else balancer.services
         balancer.step(*members.values(), silent=event.silent, view=event.view, after_s=event.after_s)
     return balancer
 
@@ -320,7 +336,7 @@ def test_lines_of_another_decision_need_a_complete_one() -> None:
     """HAProxy may have been found with other lines, or the decision of a candidate was discarded."""
     balancer = settled(web(1), web(2))
     assert balancer.decision is not None
-    past = Past(balancer.table, balancer.view, balancer.decision)
+    past = Past(balancer.table, balancer.view, balancer.decision, balancer.ports)
     other = replace(balancer.view, served=dict(balancer.decision.lines))
     assert decide_changes(past, balancer.table, Ports((NODES,)), other, PolicySettings(), 9.0) is None
 

@@ -273,12 +273,17 @@ def frame_changes(old: ParsedConfig, new: ParsedConfig) -> tuple[LineChange, ...
 
     If lines have only moved, each line between the first and the last difference is reported as removed and as added.
     """
-    if old.frame == new.frame:
+    return _changes(old.frame, new.frame)
+
+
+@lru_cache(maxsize=1)  # each pass asks again while a reload waits
+def _changes(old: tuple[FrameLine, ...], new: tuple[FrameLine, ...]) -> tuple[LineChange, ...]:
+    if old == new:
         return ()
-    before, after = Counter(old.frame), Counter(new.frame)
-    gone = [LineChange(False, each.section, each.line) for each in _surplus(old.frame, before, after)]
-    come = [LineChange(True, each.section, each.line) for each in _surplus(new.frame, after, before)]
-    return (*gone, *come) if gone or come else tuple(_moved(old.frame, new.frame))
+    before, after = Counter(old), Counter(new)
+    gone = [LineChange(False, each.section, each.line) for each in _surplus(old, before, after)]
+    come = [LineChange(True, each.section, each.line) for each in _surplus(new, after, before)]
+    return (*gone, *come) if gone or come else tuple(_moved(old, new))
 
 
 def _surplus(lines: Iterable[FrameLine], counts: Counter[FrameLine], other: Counter[FrameLine]) -> Iterator[FrameLine]:

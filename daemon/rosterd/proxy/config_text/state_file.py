@@ -28,7 +28,7 @@ from itertools import chain, groupby, pairwise
 from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
-from rosterd.proxy.runtime_api.responses import Recent
+from rosterd.proxy.runtime_api.responses import Recent, read_address
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
 from rosterd.services.servers import static_host
 
@@ -161,7 +161,7 @@ def _location(endpoint: str) -> tuple[Address, int] | None:
     """Return address and port of an endpoint; None if they cannot be compared, as those of a host name."""
     host, _, port = endpoint.rpartition(":")
     try:
-        return ip_address(host.strip("[]")), int(port)
+        return read_address(host.strip("[]")), int(port)
     except ValueError:
         return None
 

@@ -11,6 +11,7 @@ from rosterd.model.layered import changed_keys, with_changes
 from rosterd.proxy.runtime_api.responses import Recent, check_ending, garbled, number, read_address
 from rosterd.proxy.runtime_api.stats import check_failure
 
+BACKEND_ID = "be_id"
 AGE = "srv_time_since_last_change"
 STATUS = "srv_check_status"
 RESULT = "srv_check_result"
@@ -41,7 +42,8 @@ class StateRows:
 
     def __init__(self, columns: Sequence[str], parse: Callable[[str], tuple[str, RunningServer]]) -> None:
         self._age, self._status, self._result, self._check = map(columns.index, (AGE, STATUS, RESULT, CHECK))
-        self._last = max(self._age, self._status, self._result, self._check)
+        self._id = columns.index(BACKEND_ID) if BACKEND_ID in columns else self._age
+        self._last = max(self._id, self._age, self._status, self._result, self._check)
         self._parsed = Recent(parse)
         self._previous = _Response()
 
@@ -59,11 +61,11 @@ class StateRows:
         return last.backends
 
     def _normalized(self, line: str) -> str:
-        """Blank out what differs in every poll: the row's age, and that a repeated check is running."""
+        """Blank out the row's age, that a repeated check is running, and the id that a new service shifts."""
         words = line.split(" ", self._last + 1)
         if len(words) <= self._last:
             return line  # the parser refuses it
-        words[self._age] = "0"
+        words[self._age] = words[self._id] = "0"
         if (
             words[self._check] == _RUNS
             and words[self._result] == _UNKNOWN

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from operator import attrgetter
 
 from rosterd.model import (
     Action,
@@ -84,7 +85,7 @@ def leaving_services(desired: Desired, running: Running, text: RunningConfig) ->
     if contents is None or desired.structure != running.structure:
         return frozenset()
     there = text.contents.backends.names if text.contents else {}
-    gone = (running.backends.keys() | there.keys()).difference(each.service for each in desired.backends)
+    gone = (running.backends.keys() | there.keys()).difference(map(attrgetter("service"), desired.backends))
     return frozenset(gone - section_names(contents)) if gone else frozenset()
 
 

@@ -143,11 +143,12 @@ class RuntimeStep:
             forced.setdefault(service, set()).add(name)
         lost = self._context.lost
         additions = []
-        for backend in self._desired.backends:
+        concerned = {*dirty.names, *forced, *(service for service, _ in lost)}
+        for backend in [each for each in self._desired.backends if each.service in concerned]:
             found = self._running.backends.get(backend.service, {})
             if not found and self._config_differs:
                 continue  # it may not even be there yet
-            names = dirty.names[backend.service].union(forced.get(backend.service, ()))
+            names = {*dirty.names.get(backend.service, ()), *forced.get(backend.service, ())}
             names = names.union(name for service, name in lost if service == backend.service and name in found)
             if not names:
                 continue

@@ -18,7 +18,6 @@ from rosterd.model import (
 from rosterd.model.layered import changed_keys
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
-NO_SERVERS: Final[frozenset[str]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +25,7 @@ class DirtySet:
     """The servers that HAProxy may not run as desired, and the two sides that were compared.
 
     The next comparison visits only these and the changed ones. Its result does not depend on which one came before.
+    `names` has only the services with such servers.
     """
 
     names: Mapping[str, frozenset[str]] = field(default_factory=dict)
@@ -34,29 +34,27 @@ class DirtySet:
 
     def after(self, desired: Desired, running: Running) -> DirtySet:
         wanted = {backend.service: backend.by_name for backend in desired.backends}
-        found = {service: running.backends.get(service, NOTHING) for service in wanted}
-        names = {}
-        for service, lines in wanted.items():
-            servers, last = found[service], self.names.get(service)
-            if last == NO_SERVERS and self.wanted[service] is lines and self.found[service] is servers:
-                names[service] = last  # as in nearly all of a thousand services
-            else:
-                names[service] = frozenset(self._of_service(service, lines, servers))
+        found, names = running.backends, {}
+        for service in sorted(changed_keys(self.wanted, wanted).union(changed_keys(self.found, found), self.names)):
+            if service in wanted and (dirty := frozenset(self._of_service(service, wanted[service], found))):
+                names[service] = dirty
         return DirtySet(names, wanted, found)
 
     @property
     def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
         """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
         for service, names in self.names.items():
-            wanted, found = self.wanted[service], self.found[service]
+            wanted, found = self.wanted[service], self.found.get(service, NOTHING)
             for name in sorted(names):
                 if (server := found.get(name)) is not None:
                     yield (service, name), wanted.get(name), server
 
     def _of_service(
-        self, service: str, wanted: Mapping[str, Server], found: Mapping[str, RunningServer]
+        self, service: str, wanted: Mapping[str, Server], backends: Mapping[str, Mapping[str, RunningServer]]
     ) -> Iterator[str]:
-        changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(self.found.get(service, {}), found)
+        found = backends.get(service, NOTHING)
+        was_found = self.found.get(service, NOTHING) if service in self.wanted else NOTHING
+        changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(was_found, found)
         for name in changed.union(self.names.get(service, ())):
             server, runs = wanted.get(name), found.get(name)
             if (server or runs) and not (server and runs and _is_settled(server, runs)):

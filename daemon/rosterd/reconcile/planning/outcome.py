@@ -43,10 +43,12 @@ class Outcome:
         moved = ProxyView(**{**vars(usual.proxy), "runtime_socket": path.with_name(f"{path.name}.aside")})
         return replace(usual, structure=self.desired.structure, proxy=moved)
 
-    def decision_after(self, table: Table, view: PolicyInput, now: float) -> Decision | None:
+    def decision_after(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> Decision | None:
         """Decide incrementally; None if a full decision is needed."""
-        settings, past = self.revision.settings, Past(self.table, self.view, self.decision)
-        return decide_changes(past, table, self.revision.ports, view, settings.policy, now)
+        limits, past = revision.settings.policy, Past(self.table, self.view, self.decision, self.revision.ports)
+        if limits != self.revision.settings.policy:
+            return None
+        return decide_changes(past, table, revision.ports, view, limits, now)
 
     def is_up_to_date(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> bool:
         """Return whether a new decision from these values would be the same."""
@@ -55,9 +57,9 @@ class Outcome:
             return False
         if not self._is_unaffected_by(view.served) and view.served != self.view.served:  # the first costs less
             return False
-        if not self.revision.has_surroundings_of(revision) or not self._has_same_relevant_checks(view):
+        if not self.revision.renders_like(revision) or not self._has_same_relevant_checks(view):
             return False
-        return (self.table, self.revision, _rest_of(self.view)) == (table, revision, _rest_of(view))
+        return (self.table, _rest_of(self.view)) == (table, _rest_of(view))
 
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed. Only kept servers' health can."""
@@ -98,9 +100,8 @@ def next_decision(
     table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
 ) -> tuple[Decision, Desired | None]:
     """Return the decision, and the last desired state if that still fits; otherwise it has to be rendered."""
-    last = last if last is not None and last.revision == revision and last.revision.table is revision.table else None
-    following = last.decision_after(table, view, now) if last is not None else None
+    following = last.decision_after(table, revision, view, now) if last is not None else None
     decision = following or decide(table, revision.table.services, view, revision.settings.policy, now)
-    if last is None or not last.revision.has_surroundings_of(revision) or last.decision.backends != decision.backends:
+    if last is None or not last.revision.renders_like(revision) or last.decision.backends != decision.backends:
         return decision, None
     return decision, last.desired
