@@ -16,18 +16,21 @@ class ErrorWatch:
     def __init__(self) -> None:
         self.degraded: Mapping[str, Errors] = {}
         self._errors: Mapping[str, Errors] = {}
-        self._were_down: Container[str] = ()
+        self._were_out: Container[str] = ()
 
     def note(
-        self, services: Iterable[ServiceSettings], samples: Mapping[str, Sample], down: Container[str], now: float
+        self, services: Iterable[ServiceSettings], samples: Mapping[str, Sample], out: Container[str], now: float
     ) -> None:
-        """Judge each service anew. One that is `down` is reported as that, so the 503s of its outage do not count."""
+        """Judge each service anew.
+
+        One that is `out` (down, in maintenance or rolled back) is reported as that, and its errors are forgotten.
+        """
         found, degraded = dict[str, Errors](), dict[str, Errors]()
         for service in services:
             name, sample = service.name, samples.get(service.name) or Sample(now, 0, 0)
-            if name in down or not (sample.errors or name in self._errors):
+            if name in out or not (sample.errors or name in self._errors):
                 continue
-            if name in self._were_down:
+            if name in self._were_out:
                 sample = Sample(now, 0, 0)
             errors = errors_after(self._errors.get(name, NO_ERRORS), sample, service.degraded_ratio)
             if errors is not NO_ERRORS:
@@ -36,7 +39,7 @@ class ErrorWatch:
                 degraded[name] = errors
             if errors.is_degraded != (name in self.degraded):
                 _log(name, errors)
-        self.degraded, self._errors, self._were_down = degraded, found, down
+        self.degraded, self._errors, self._were_out = degraded, found, out
 
 
 def _log(service: str, errors: Errors) -> None:

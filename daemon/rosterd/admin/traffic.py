@@ -185,7 +185,7 @@ class TrafficRecorder:
         self.history.add(now, counters.services, servers, is_reset=is_reset)
         slots, waited = _increases(before.services, counters.services), _increases(before.waits, counters.waits)
         samples = {name: _sample(now, slot, waited.get(name, _QUIET)) for name, slot in slots.items()}
-        self.error_watch.note(report.services, samples, down, now)
+        self.error_watch.note(report.services, samples, {*down, *report.in_maintenance, *report.rollbacks}, now)
         self.metrics.traffic_read(
             retries={name: slots.get(name, _QUIET).retries for name in servers.keys() & counters.services.keys()},
             waiting={name: each.active if name in down else 0 for name, each in counters.waits.items()},

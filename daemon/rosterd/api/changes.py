@@ -39,6 +39,14 @@ _SENTENCES = {
     "service.vacated": "service {service} has no members left",
     "service.forgotten": "service {service} forgotten",
     "declaration.refused": "declaration of {service} refused",
+    "service.maintenance_switched": "service {service} {maintenance}",
+    "canary.rolled_back": "canary {service} rolled back",
+    "canary.resumed": "canary {service} gets requests again",
+    "canary.unwatched": "canary {service} has nothing to be compared with",
+    "acme.certificate_issued": "certificate for {name} issued",
+    "acme.name_not_ordered": "no certificate ordered for {name}",
+    "acme.order_failed": "certificate order for {name} failed",
+    "acme.ca_failed": "request to the ACME CA failed",
     "service.filled": "{service} reached max_servers = {max_servers}",
     "service.panic_started": "{service} entered panic mode",
     "service.panic_ended": "{service} left panic mode",
@@ -85,6 +93,10 @@ _RESOLVES = {
     "member.left": _SERVER_PROBLEMS,
     "service.up": ("service.down", "service.degraded"),
     "service.recovered": ("service.degraded",),
+    "service.maintenance_switched": ("service.degraded",),
+    "canary.rolled_back": ("service.degraded",),
+    "canary.resumed": ("canary.rolled_back",),
+    "acme.certificate_issued": ("acme.order_failed",),
     "service.forgotten": ("service.down", "service.degraded", "declaration.refused"),
     "service.panic_ended": ("service.panic_started",),
     "zone.recovered": ("zone.spilled_over",),
@@ -120,6 +132,7 @@ def sentence(event: Json) -> str:
     fields = {key: ", ".join(map(str, value)) if isinstance(value, list) else value for key, value in event.items()}
     edited = [*_listed(event, "settings"), *(["template"] if event.get("template") else [])]
     fields |= {"who": _who(event), "edited": ", ".join(edited) or "configuration"}
+    fields["maintenance"] = "closed for maintenance" if event.get("on") else "reopened"
     try:
         text = (_SENTENCES.get(name) or _SENTENCES[_singular(name)]).format_map(fields)
     except KeyError:  # also an event of another version, with other fields
@@ -213,7 +226,8 @@ def _only_weights(event: Json) -> bool:
 
 
 def _subjects(event: Json) -> Sequence[str]:
-    return _listed(event, "names") or [str(event.get("member") or event.get("server") or event.get("service"))]
+    subjects = (event.get(key) for key in ("member", "server", "service", "name"))
+    return _listed(event, "names") or [str(next(filter(None, subjects), None))]
 
 
 def _who(event: Json) -> str:

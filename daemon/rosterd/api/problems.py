@@ -249,7 +249,15 @@ def health_of(status: Json) -> Verdict:
         return Verdict("health checks pending" if services else "no services yet", Mood.WAITING)
     if states["down"]:
         return Verdict(f"{states['down']} of {counted(states.total(), 'server')} down", Mood.WARN)
-    return Verdict("healthy", Mood.GOOD)
+    return _without_failures(services)
+
+
+def _without_failures(services: Sequence[Json]) -> Verdict:
+    closed = [service["name"] for service in services if service.get("maintenance")]
+    if not closed:
+        return Verdict("healthy", Mood.GOOD)
+    subject = f"{len(closed)} services" if closed[1:] else f"service {closed[0]}"
+    return Verdict(f"{subject} in maintenance", Mood.OUT)
 
 
 def _lacks_certificate(status: Json) -> bool:

@@ -150,6 +150,8 @@ def service_state(service: Json) -> tuple[str, Mood]:
         return "down", Mood.BAD
     if service.get("maintenance"):
         return "maintenance", Mood.WARN
+    if service.get("rollback"):
+        return "rolled back", Mood.WARN
     limited = any(map(service.get, ("degraded", "ejected", "checks_ignored"))) or has_too_few(service)
     if states["down"] or limited or has_only_static_up(service) or has_only_canary_up(service):
         return "degraded", Mood.WARN

@@ -41,6 +41,7 @@ _NUMBER_WORDS: Final = {
     "int_parsing_size": "has too many digits for a whole number",
     "greater_than": "must be more than {gt:g}",
     "greater_than_equal": "must be at least {ge:g}",
+    "less_than": "must be less than {lt:g}",
     "less_than_equal": "must be at most {le:,.0f}",
 }
 

@@ -193,3 +193,25 @@ def test_one_of_200_declared_services_is_found_by_its_host(find: str, expected: 
     tags = Tags(render(status, [], NOW, search=search_in({"find": find}))).found
     assert [each["data-key"] for tag, each in tags if tag == "details" and "data-key" in each] == expected
     assert sum(each.get("class") == "source" for _, each in tags) == len(expected)
+
+
+@pytest.mark.parametrize(
+    ("fields", "headline", "state"),
+    [
+        (
+            {"degraded": {"limit": 0.05, "requests": 919, "error_ratio": 0.827}},
+            "Service shop is degraded: 83% 5xx",
+            "degraded",
+        ),
+        ({"maintenance": True}, "Service shop in maintenance", "maintenance"),
+        (
+            {"rollback": {"errors": 9, "requests": 9, "main_errors": 0, "main_requests": 90}},
+            "Canary shop rolled back",
+            "rolled back",
+        ),
+    ],
+)
+def test_passing_checks_do_not_make_a_service_healthy(fields: dict[str, object], headline: str, state: str) -> None:
+    text = render(quiet(service("shop", server("web-1"), **fields)), [], NOW)
+    assert f">{headline}</p>" in text
+    assert f'<span class="state warn">{state}</span>' in text
