@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from rosterd.members.table import Matching
 from rosterd.members.validation import effective_address, template_tags
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Server, ServiceTags, Status
-from rosterd.model.layered import with_changes
+from rosterd.model.layered import between_common_ends, with_changes
 from rosterd.policy.hold import Held, HoldRules
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import ServiceSettings
@@ -56,11 +56,14 @@ class Ports:
 def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
     """Return an error if new settings would move servers by changing which service the `port` tag applies to."""
     before = {each.name: each for each in old.matching.services}
-    if _routing(old) == _routing(new):
+    old_part, new_part = between_common_ends(_routing(old), _routing(new))
+    edited = Matching((*old.matching.services[old_part], *new.matching.services[new_part]))
+    if not edited.services:
         return ""
     moves = [
         (member, service, was, now)
         for member in members
+        if member.port is not None and edited.services_of(member.tags)
         for service in new.matching.services_of(member.tags)
         if (known := before.get(service.name)) and known.port == service.port and known.matches(member.tags)
         if (was := old.port_of(member, known)) != (now := new.port_of(member, service))

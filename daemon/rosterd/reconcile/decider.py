@@ -221,6 +221,8 @@ class Decider:
         self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None
     ) -> Outcome:
         held = len(last.decision.held) if last else 0  # their holds may all end at the same time
+        if last is not None and (last.view.own, last.view.refused) != (view.own, view.refused):
+            self._steps.note(len(table.entries))  # all members are decided again
         decide = partial(next_decision, table, revision, view, now, last)
         decision, desired = await self._steps.run(decide, held)
         return Outcome(table, revision, view, decision, desired or await self._desired(revision, decision.backends))
