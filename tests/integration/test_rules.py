@@ -1,4 +1,4 @@
-"""Each key of docs/rules.md in a real HAProxy. test_access.py tries the access rules on every way in."""
+"""Each key of docs/rules.md in a real HAProxy. scenarios/test_access.py tries every way in."""
 
 import gzip
 import json
