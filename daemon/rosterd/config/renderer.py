@@ -19,12 +19,7 @@ from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, max
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
-from rosterd.config.template_types import (
-    Loops,
-    Separated,
-    Variables,
-    pickled,
-)
+from rosterd.config.template_types import Loops, Separated, Variables, pickled
 from rosterd.config.template_variables import finished
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired

@@ -5,7 +5,7 @@ looped over, once, with one `server` line for each server, and if no state passe
 the text around the loops depends only on which services have servers, and each line only on its own server.
 
 The template runs unchanged, with a stand-in for `service.servers` that refuses any other use. State is excluded by
-reading the syntax tree. Whatever is refused is rendered whole instead, so a refusal costs only time.
+`template_analysis`. Whatever is refused is rendered whole instead, so a refusal costs only time.
 """
 
 from __future__ import annotations

@@ -13,7 +13,6 @@ from dataclasses import fields
 from functools import partial
 from hashlib import blake2b
 from typing import Any, Final
-from uuid import uuid4
 
 from jinja2 import nodes, pass_context
 
@@ -98,12 +97,11 @@ class Reusing(Sandbox):
     def prepare(self, trees: Trees) -> None:
         if any(any(state_in(tree)) for tree in trees.values()):
             return
-        dependencies = Dependencies(trees)
-        for loop in list(outer_loops(trees)):
+        dependencies, template = Dependencies(trees), _digest(repr(trees))
+        for number, loop in enumerate(list(outer_loops(trees))):
             reads = dependencies.of_iteration(loop) & _VARIABLES
             if reads.isdisjoint(_OF_ALL_SERVICES):
-                # The id tells this loop from those of all other templates.
-                loop.iter = self.filtered(loop.iter, partial(_uncached, uuid4().hex, sorted(reads)))
+                loop.iter = self.filtered(loop.iter, partial(_uncached, f"{template} {number}", sorted(reads)))
 
     def filtered(self, value: nodes.Node, function: Callable[[Any], object]) -> nodes.Filter:
         """Return an expression for what a function makes of a value."""

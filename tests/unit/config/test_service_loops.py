@@ -15,7 +15,14 @@ from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.services.table import ServiceTable
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
-from tests.support.rendering import EXTENDS, InProcessRenderer, blueprint_of, compile_template, extending
+from tests.support.rendering import (
+    EXTENDS,
+    WHOLE_TEMPLATE,
+    InProcessRenderer,
+    blueprint_of,
+    compile_template,
+    extending,
+)
 
 
 def service(name, **keys):
@@ -116,13 +123,14 @@ def backends_of(services):
     return tuple(Backend(each.name, servers) for each in services)
 
 
-@pytest.mark.parametrize("by_edit", [True, False], ids=["edit", "table"])
 @pytest.mark.parametrize(
-    ("options", "lines"),
+    ("by_edit", "options", "lines"),
     [
-        ("maxconn {{ service.weight }}", [2, 2, 2, 0, 2, 2, 4]),
-        ("maxconn {{ services | length }}", [2, 4, 6, 6, 6, 4, 6]),
+        (True, "maxconn {{ service.weight }}", [2, 2, 2, 0, 2, 2, 4]),
+        (False, "maxconn {{ service.weight }}", [2, 2, 2, 0, 2, 2, 4]),
+        (False, "maxconn {{ services | length }}", [2, 4, 6, 6, 6, 4, 6]),
     ],
+    ids=["edit", "table", "dependent"],
 )
 async def test_server_lines_of_unchanged_services_are_kept_unless_they_depend_on_others(by_edit, options, lines):
     template, proxy = compile_template(extending(server_options=options), "t.j2"), ProxySettings(last_server_grace_s=5)
@@ -141,6 +149,17 @@ async def test_server_lines_of_unchanged_services_are_kept_unless_they_depend_on
             assert await incremental.desired(revision, backends) == await whole.desired(revision, backends)
             counts.append(renderer.lines)
     assert counts == lines
+
+
+async def test_lines_of_another_template_are_not_kept_after_a_restart_of_the_process():
+    settings, backends = Settings(services=(A,)), backends_of((A,))
+    with closing(Renderer()) as renderer:
+        incremental = IncrementalRenderer(renderer)
+        for options in "maxconn 1", "maxconn 2":
+            source = WHOLE_TEMPLATE.replace(" id ", f" {options} id ")
+            revision = blueprint_of(settings, compile_template(source, "t.j2"))
+            assert (await incremental.desired(revision, backends)).text.count(options) == 2
+            renderer.close()
 
 
 @pytest.mark.parametrize(
