@@ -78,10 +78,10 @@ def content(wheel: Path) -> dict[str, bytes]:
 def test_wheel_has_exactly_the_files_of_the_daemon_and_of_its_installation(wheel: Path) -> None:
     """They are the packages, the manual page, template, settings and units."""
     files = [
-        path
-        for name in ("rosterd", "rosterd_node", "serf_rpc")
-        for path in (DAEMON / name).rglob("*")
-        if path.is_file()
+        Path(folder, name)
+        for package in ("rosterd", "rosterd_node", "serf_rpc")
+        for folder, _, names in os.walk(DAEMON / package, followlinks=True)  # the template's fragments are linked
+        for name in names
     ]
     package = {str(path.relative_to(DAEMON)): path for path in files if path.name not in NOT_INSTALLED}
     shared = {f"{SHARE}/{name}": TREE / source for name, source in SHARED.items()}
