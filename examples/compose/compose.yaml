@@ -1,15 +1,17 @@
 services:
   app:
     image: ${IMAGE:-my-app}
-    labels: [rosterd.role=backend, rosterd.port=8000]
+    labels: [rosterd.hosts=localhost]
     restart: unless-stopped
   balancer:
     image: rosterd-balancer
-    ports: ["${HTTP_PORT:-80}:80", "127.0.0.1:${ADMIN_PORT:-9780}:9780"]
+    ports: ["${HTTP_PORT:-80}:80", "${HTTPS_PORT:-443}:443", "127.0.0.1:${ADMIN_PORT:-9780}:9780"]
     environment:
+      ROSTERD_OVERRIDES: /etc/rosterd/compose.toml:/etc/rosterd/local/rosterd.toml
       ROSTERD_ADMIN__LISTEN: 0.0.0.0:9780
-      ROSTERD_SERVICES: '[{"name": "app", "match": {"role": "backend"}, "wait_for_server_s": 30}]'
-    volumes: ["keys:/var/lib/cluster"]
+      LOGS_FORMAT: json
+      HAPROXY_CLOSE_IDLE: "true"
+    volumes: ["./rosterd:/etc/rosterd/local:ro", "keys:/var/lib/cluster", "state:/var/lib/rosterd"]
     networks: {default: {aliases: [cluster]}}
     restart: unless-stopped
     stop_grace_period: 60s
@@ -20,3 +22,4 @@ services:
     restart: unless-stopped
 volumes:
   keys:
+  state:

@@ -20,8 +20,10 @@ from compose.local.network import free_ports
 from compose.local.node import HOME
 from compose.traffic.http import GarbledAnswerError, read_answer
 from compose.waiting import ask_until
+from tools.markdown import Page
 
 COMPOSE_FILE = HOME / "examples" / "compose" / "compose.yaml"
+RELEASED_FILE = Path(__file__).with_name("released-compose.yaml")
 DEPLOY = HOME / "compose" / "rosterd-deploy"
 WITHIN_S = 90.0
 RATE = 100
@@ -41,7 +43,7 @@ def build_app(app: str) -> str:
     """Build a target of apps/Dockerfile with the tags 1, 2 and broken, and return the image's name."""
     image = build(f"rosterd-test-{app}", "--target", app, str(Path(__file__).with_name("apps")))
     for version in ("1", "2", "broken"):
-        build(f"{image}:{version}", "-", dockerfile=f"FROM {image}\nENV VERSION={version}\n")
+        build(f"{image}:{version}", "-", dockerfile=f"FROM {image}\nENV VERSION={version}\nEXPOSE 8000\n")
     return image
 
 
@@ -55,15 +57,18 @@ class Response:
     took_s: float
 
 
-async def request(port: int, method: str = "GET", timeout_s: float = 40.0, host: str = HOST) -> Response:
+async def request(
+    port: int, method: str = "GET", timeout_s: float = 40.0, host: str = HOST, url: str = "shop/"
+) -> Response:
     """Send one request on a new connection, without any retry."""
+    site, _, path = url.partition("/")
     began_at, writer = time.monotonic(), None
     content = "a=1" if method == "POST" else ""
     try:
         async with asyncio.timeout(timeout_s):
             reader, writer = await asyncio.open_connection(host, port)
             writer.write(
-                f"{method} / HTTP/1.1\r\nHost: shop\r\nContent-Length: {len(content)}\r\n\r\n{content}".encode()
+                f"{method} /{path} HTTP/1.1\r\nHost: {site}\r\nContent-Length: {len(content)}\r\n\r\n{content}".encode()
             )
             answer = await read_answer(reader)
         return Response(method, answer.status, answer.body.decode(), time.monotonic() - began_at)
@@ -79,14 +84,24 @@ def failed(responses: Sequence[Response]) -> list[Response]:
     return [response for response in responses if response.status != 200]
 
 
+def with_site(text: str) -> str:
+    """Return a Compose file of the manual with the host name that requests have by default."""
+    return text.replace("rosterd.hosts=localhost", "rosterd.hosts=shop")
+
+
+def documented(page: str, language: str) -> list[str]:
+    """Return the code blocks of a page that have this language."""
+    return [with_site(block.text) for block in Page(HOME / page).blocks if block.language == language]
+
+
 class QuickStart:
     """One Compose project. `environ` has its variables, IMAGE among them."""
 
     def __init__(self, folder: Path, image: str, compose: Sequence[str], file: Path = COMPOSE_FILE) -> None:
         self.project = f"shop{uuid4().hex[:6]}"
         self.folder = folder / self.project
-        self.folder.mkdir()
-        shutil.copy(file, self.folder / "compose.yaml")
+        (self.folder / "rosterd").mkdir(parents=True)
+        (self.folder / "compose.yaml").write_text(with_site(file.read_text(encoding="utf-8")), encoding="utf-8")
         shutil.copy(DEPLOY, self.folder)
         self.ports = free_ports(HOST)
         self.command = tuple(compose)
@@ -95,6 +110,7 @@ class QuickStart:
             "COMPOSE": shlex.join(compose),
             "IMAGE": image,
             "HTTP_PORT": f"{HOST}:{self.ports.http}",
+            "HTTPS_PORT": f"{HOST}:",  # any free port
             "ADMIN_PORT": str(self.ports.admin),
         }
 

@@ -1,10 +1,11 @@
-"""The quick start as docs/compose.md describes it: labels on an image without a shell, the registrar, and deploys."""
+"""The quick start of the README and docs/compose.md: labels on an image without a shell, the registrar, and deploys."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
+import socket
 import time
 from collections.abc import Iterator
 from itertools import dropwhile
@@ -12,9 +13,19 @@ from pathlib import Path
 
 import pytest
 
+from compose.containers.cluster import HOST
 from compose.containers.engine import PROJECT_LABEL, Engine, owned_by
 from compose.waiting import ask_until
-from tests.e2e.quick_start import COMPOSE_FILE, WITHIN_S, QuickStart, build_app, failed, request
+from tests.e2e.quick_start import (
+    COMPOSE_FILE,
+    RELEASED_FILE,
+    WITHIN_S,
+    QuickStart,
+    build_app,
+    documented,
+    failed,
+    request,
+)
 
 
 @pytest.fixture(scope="module")
@@ -23,8 +34,9 @@ def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of the
 
 
 @pytest.fixture
-def shop(image: str, tmp_path: Path) -> Iterator[QuickStart]:
-    made = QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command)
+def shop(request: pytest.FixtureRequest, image: str, tmp_path: Path) -> Iterator[QuickStart]:
+    file = getattr(request, "param", COMPOSE_FILE)
+    made = QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command, file)
     yield made
     made.remove_all()
 
@@ -40,6 +52,70 @@ async def until(condition, what: str) -> None:
 async def logs(shop: QuickStart, service: str) -> str:
     done = await shop.attempt("docker", "logs", *await shop.containers(service))
     return done.stdout + done.stderr
+
+
+@pytest.fixture
+def blog(shop: QuickStart, image: str, tmp_path: Path) -> Iterator[QuickStart]:
+    text = documented("README.md", "yaml")[1].replace("my-blog", "${IMAGE}").replace("shop_", f"{shop.project}_")
+    (tmp_path / "blog.yaml").write_text(text)
+    made = QuickStart(tmp_path, f"{image}:2", shop.command, tmp_path / "blog.yaml")
+    yield made
+    made.remove_all()
+
+
+async def until_answered(shop: QuickStart, url: str, status: int = 200, body: str = "") -> None:
+    async def is_answered() -> bool:
+        response = await request(shop.ports.http, url=url)
+        return response.status == status and response.body.startswith(body)
+
+    await until(is_answered, f"{status} for {url}")
+
+
+async def test_steps_of_the_readme_need_no_new_balancer(shop: QuickStart, blog: QuickStart, image: str) -> None:
+    """Then settings are edited, and the balancer is recreated while they have a mistake."""
+    settings = shop.folder / "rosterd" / "rosterd.toml"
+    await shop.compose("up", "-d")
+    await shop.until_served(1, "1")
+    balancer = await shop.compose("ps", "-q", "balancer")
+    async with shop.traffic(rate=20) as responses:
+        api = documented("README.md", "yaml")[0].replace("my-api", f"{image}:2")
+        (shop.folder / "compose.override.yaml").write_text(api)
+        await shop.compose("up", "-d")
+        await blog.compose("up", "-d")
+        await until_answered(shop, "shop/api/cart", body="2")
+        await until_answered(shop, "blog.localhost/", body="2")
+        await until_answered(shop, 'unknown/"\\', 404)
+        await shop.compose("exec", "-T", "balancer", "rosterd", "status", "--check")
+        await shop.compose("exec", "-T", "balancer", "rosterd", "balancers")
+
+        (app,) = await shop.containers("app")
+        example = documented("docs/compose.md", "toml")[0].replace('"localhost"', '"shop"')
+        example = example.replace("192.0.2.10:8080", f"{await shop.address_of(app)}:8000")
+        for host in ("old.example.org", "new.example.org"):  # the file is created, and then replaced
+            edited = settings.with_suffix(".tmp")
+            edited.write_text(f"{example.replace('old.example.org', host)}\n[proxy]\nkeep_alive_timeout_s = 50\n")
+            edited.replace(settings)
+            await until_answered(shop, f"{host}/")
+    assert failed(responses) == []
+    assert await shop.compose("ps", "-q", "balancer") == balancer
+
+    lines = [json.loads(line) for line in (await logs(shop, "balancer")).splitlines()]
+    assert all(line["time"] and line["event"] for line in lines)
+    assert [line for line in lines if line["level"] != "info"] == []
+    assert {"serf.logged", "haproxy.logged", "supervisord.logged", "daemon.ready"} <= {line["event"] for line in lines}
+    assert ("unknown", '/"\\', 404) in {(line.get("host"), line.get("path"), line.get("status")) for line in lines}
+
+    settings.write_text("[[declared]\n")
+    with socket.create_connection((HOST, shop.ports.http)) as idle:
+        idle.sendall(b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n")
+        assert idle.recv(1)
+        began_at = time.monotonic()
+        await shop.compose("stop", "balancer")
+        assert time.monotonic() - began_at < 30, "the idle connection has delayed the stop"
+    await shop.compose("up", "-d", "--force-recreate", "--no-deps", "balancer")
+    for site in ("shop", "blog.localhost", "new.example.org"):
+        await until_answered(shop, f"{site}/")
+    assert "config.candidate_rejected" in await logs(shop, "balancer")
 
 
 async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart, image: str) -> None:
@@ -76,8 +152,7 @@ async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart,
     await until(has_left, "the killed container to have left")
     output = await logs(shop, "balancer")
     assert "Encrypted: true" in output
-    assert '"GET / HTTP/1.1"' in output
-    assert not re.findall(r".*(?:rsyslogd|CRIT|exited:).*", output)
+    assert not re.findall(r".*(?:rsyslogd|exited:).*", output)
 
     key = (await shop.compose("exec", "-T", "balancer", "cat", "/var/lib/cluster/encrypt_key")).strip()
     described = await shop.run("docker", "inspect", kept)
@@ -92,9 +167,16 @@ async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart,
     await until(nothing_is_left, "the agents to end")
 
 
-async def test_registrar_serves_only_valid_labels_on_its_own_network(shop: QuickStart, image: str) -> None:
+@pytest.mark.parametrize("shop", [RELEASED_FILE], ids=["0.2.0"], indirect=True)
+async def test_released_compose_file_serves_only_valid_labels_on_its_own_network(shop: QuickStart, image: str) -> None:
     await shop.up(1)
     await shop.until_served(1, "1")
+
+    async def has_access_log_as_text() -> bool:
+        return ' "GET / HTTP/1.1"\n' in await logs(shop, "balancer")
+
+    await until(has_access_log_as_text, "the access log")
+    assert "CRIT" not in await logs(shop, "balancer")
     run = (
         "docker",
         "run",

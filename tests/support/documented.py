@@ -95,7 +95,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         """curl -H 'Content-Type: application/json' -d '{"delay": 250}' http://localhost/delay""",
         "docker compose -f compose/compose.yaml --profile ha2 down --volumes",
         "make images",
-        "mkdir ~/shop && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
+        "mkdir -p ~/shop/rosterd && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
         "docker compose exec balancer rosterd status",
         """docker compose logs --no-log-prefix balancer | jq -c 'select(.level != "info" or .status >= 500)'""",
         "./rosterd-deploy app",
@@ -106,15 +106,9 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a container engine, ports 80 and 443, and the reader's images": (
         "docker compose up -d",
-        "curl -sS --retry 10 --retry-all-errors http://localhost/",
-        (
-            "mkdir tls && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost "
-            "-keyout tls/site.key -out tls/site.crt"
-        ),
-        "sudo chown 900 tls/site.key",
-        "curl -sS --retry 10 --retry-all-errors --cacert tls/site.crt https://localhost/api/",
+        "curl -fsS --retry 10 --retry-all-errors http://localhost/",
     ),
-    "needs two container engines": (
+    "needs two container engines; tests/e2e/test_two_hosts.py has them": (
         "docker network create --driver overlay --attachable rosterd",
         "mkdir -m 700 gossip && docker compose exec -T balancer cat /var/lib/cluster/encrypt_key >gossip/encrypt_key",
         "docker compose up -d app registrar",
