@@ -204,7 +204,9 @@ class ProxySettings(Section):
     )
     template_file: FilePath = Field(ETC / "haproxy.cfg.j2", description="The template of the configuration file")
     state_dir: Directory = Field(
-        STATE, description="The directory of the last known good configuration and template, and of the flight recorder"
+        STATE,
+        description="The directory of all that outlives a restart: the last known good files, declared services, "
+        "automatic certificates and the flight recorder",
     )
     master_socket: FilePath = Field(RUN / "master.sock", description="HAProxy's master socket (-S)")
     runtime_socket: SocketPath = Field(RUN / "haproxy.sock", description="HAProxy's runtime socket")

@@ -57,6 +57,8 @@ class TestStatus:
             "version": "1.2.3",
             "pid": 4711,
             "uptime_s": 10.0,
+            "acme": None,
+            "declaration_errors": [],
             "ready": True,
             "healthy": False,
             "agent": {
@@ -84,6 +86,11 @@ class TestStatus:
             "services": [
                 {
                     "name": "nodes",
+                    "source": "settings",
+                    "forgotten_in_s": None,
+                    "rollback": None,
+                    "maintenance": False,
+                    "degraded": None,
                     "routing": {
                         "bind": ":80",
                         "hosts": [],
