@@ -131,6 +131,11 @@ class Ledger:
             return replace(self.with_order(name, None), backoffs=backoffs)
         return replace(self, backoffs=backoffs, ca=self.ca.after(reason, now, CA_DELAYS_S, min(asked_s, HOUR_S)))
 
+    def collided(self, name: str, now: float, max_delay_s: float) -> Self:
+        """Note that another balancer has finalized the order. Only a repetition waits, or it would spend the budget."""
+        failure = Failure("the CA's certificate is for another balancer's key", Scope.NAME)
+        return self.failed(name, failure, now, max_delay_s if name in self.backoffs else 0.0)
+
     def pruned(self, wanted: Container[str], now: float) -> Self:
         """Forget what has no effect any more. A name that is gone for a moment keeps its order and its back-off."""
         before = now - DAY_S

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import structlog
 
 from rosterd.certificates.acme.ledger import DAY_S, Failure, Ledger, Order, Scope
-from rosterd.certificates.acme.schedule import Issued, Job, Schedule, State, Step, names_of, stagger_s
+from rosterd.certificates.acme.schedule import Issued, Job, Schedule, Step, names_of, stagger_s
 from rosterd.certificates.automatic import Automatic
 from rosterd.certificates.changes import Certificate, utc_time
 from rosterd.certificates.keeper import CertificateKeeper
@@ -62,10 +62,12 @@ class AcmeManager:
         self._names: Mapping[str, float] = {}
         self._stagger_s = 0.0
         self._store: Store | None = None
-        """None until it has been read."""
+        """None until its certificates have been read."""
         self._issued: Mapping[str, Issued] = {}
         self._unsaved: set[str] = set()
-        self._ledger = self._saved = Ledger()
+        self._ledger = Ledger()
+        self._saved: Ledger | None = None
+        """The ledger as it is stored; None until it has been read."""
         self._key: AccountKey | None = None
         self._key_stamp: Stamp = ()
         self._thumbprint = ""
@@ -135,8 +137,9 @@ class AcmeManager:
             await self._tidy(store)
             self._stagger_s = stagger_s(self._balancers())
             schedule = replace(self._schedule(settings), error="")
-            self._log_delays(schedule)
-            job = schedule.next_job()
+            # With thousands of names these take a while, and the control loop must not wait.
+            self._log_held(await asyncio.to_thread(schedule.held_names))
+            job = await asyncio.to_thread(schedule.next_job)
             if job is not None and job.due_at <= schedule.now:
                 await self._take(job, schedule, store, key)
         except AcmeError as error:
@@ -170,9 +173,11 @@ class AcmeManager:
         await self._save(store, self._ledger)
 
     def _note_result(self, name: str, result: Order | Certificate | None, schedule: Schedule) -> None:
-        if not isinstance(result, Certificate):
-            if result is None:
-                log.info("acme.order_collided", name=name, effect="another balancer got the order; it is placed again")
+        if result is None:
+            log.info("acme.order_collided", name=name, effect="another balancer got the order; it is placed again")
+            self._ledger = self._ledger.collided(name, self._now(), schedule.max_delay_s(name))
+            return
+        if isinstance(result, Order):
             self._ledger = self._ledger.with_order(name, result)
             return
         issued, is_renewal = Issued(result, schedule.settings.directory, self._now()), schedule.is_renewal(name)
@@ -194,16 +199,10 @@ class AcmeManager:
         else:
             log.warning("acme.order_failed", name=name, error=str(failure), next_attempt=next_at)
 
-    def _log_delays(self, schedule: Schedule) -> None:
-        """Log once each name that is skipped, or held back by the budget."""
-        held = {
-            (each.name, each.reason)
-            for each in schedule.statuses()
-            if each.state is State.SKIPPED or schedule.is_over_budget(each)
-        }
+    def _log_held(self, held: frozenset[tuple[str, str]]) -> None:
         for name, reason in sorted(held - self._logged):
             log.info("acme.name_not_ordered", name=name, reason=reason)
-        self._logged = frozenset(held)
+        self._logged = held
 
     # --- the store -------------------------------------------------------------------------------------------------
 
@@ -214,7 +213,6 @@ class AcmeManager:
                 store = await self._on_disk(partial(_open_store, self._state_dir))
                 self._issued = await self._on_disk(store.certificates)
                 self._offer()
-                self._ledger = self._saved = await self._on_disk(store.ledger)
                 self._store = store
             stamp = await self._on_disk(partial(stamp_of, settings.account_key_file or self._store.key_file))
             if self._key is None or not stamp or stamp != self._key_stamp:
@@ -224,6 +222,8 @@ class AcmeManager:
                 self._thumbprint = thumbprint
                 self._offer()
                 log.info("acme.account_loaded", directory=settings.directory, thumbprint=thumbprint)
+            if self._saved is None:  # last, since certificates and challenges do not depend on it
+                self._ledger = self._saved = await self._on_disk(self._store.ledger)
             ledger = self._ledger.of_account(settings.directory, _digest(settings, thumbprint))
             if ledger is not self._ledger:
                 self._ledger, self._client = ledger, None

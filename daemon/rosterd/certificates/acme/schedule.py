@@ -197,10 +197,10 @@ class Schedule:
         files = (*self.files, *self.served.values())
         return covers({each.lower() for file in files for each in file.names}, name)
 
-    def is_over_budget(self, status: NameStatus) -> bool:
-        name = status.name
-        is_waiting = status.state in {State.PENDING, State.OVERDUE} and name not in self.ledger.orders
-        return is_waiting and self._needed_at(name) <= self.now < self._budget_at(name)
+    def held_names(self) -> frozenset[tuple[str, str]]:
+        """Return the names that are skipped or wait for the budget, each with the reason."""
+        held = (each for each in self.statuses() if each.state is State.SKIPPED or self._is_over_budget(each))
+        return frozenset((each.name, each.reason) for each in held)
 
     def is_renewal(self, name: str) -> bool:
         """A certificate of another CA is replaced at once, and the new CA counts its name as a new one."""
@@ -233,6 +233,11 @@ class Schedule:
         failures = self.ledger.backoffs.get(job.name, Backoff()).failures
         expires_at = self.issued[job.name].certificate.expires_at if job.step is Step.RENEW else 0.0
         return max(job.due_at, self.now), job.step.value, failures, expires_at
+
+    def _is_over_budget(self, status: NameStatus) -> bool:
+        name = status.name
+        is_waiting = status.state in {State.PENDING, State.OVERDUE} and name not in self.ledger.orders
+        return is_waiting and self._needed_at(name) <= self.now < self._budget_at(name)
 
     def _budget_at(self, name: str) -> float:
         """Return when the budget allows an order for this name."""

@@ -116,7 +116,8 @@ def test_open_orders_count_as_new_names():
     ledger = Ledger().with_order(A, Order("", "", NOW, poll_at=NOW + 1))
     state = schedule(A, B, ledger=ledger, settings=AcmeSettings(enabled=True, max_new_names=1))
     assert (state.next_job().step, state.status_of(B).next_at) == (Step.CONTINUE, NOW + 7 * DAY_S)
-    assert "max_new_names" in state.status_of(B).reason
+    ((name, reason),) = state.held_names()
+    assert (name, "max_new_names" in reason) == (B, True)
 
 
 @pytest.mark.parametrize(
@@ -126,6 +127,12 @@ def test_retry_after_outlasts_a_retry_and_a_new_account(scope, own_s, other_s):
     ledger = Ledger("ca", "first").failed(A, Failure("limit", scope, DAY_S), NOW, float("inf"))
     for each in ledger, ledger.without_delays(), ledger.of_account("ca", "second"), ledger.pruned((), NOW + 1):
         assert (each.allowed_at(A), each.allowed_at(B)) == (NOW + own_s, NOW + other_s)
+
+
+def test_only_a_repeated_collision_waits():
+    once = Ledger().with_order(A, Order("", "", NOW)).collided(A, NOW, DAY_S)
+    assert (once.orders, once.allowed_at(A)) == ({}, NOW)
+    assert once.collided(A, NOW, DAY_S).allowed_at(A) > NOW
 
 
 def test_balancers_take_turns():
