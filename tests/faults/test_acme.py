@@ -154,6 +154,17 @@ def test_no_member_gets_a_challenge(tmp_path, ca):
         assert site.get("unknown.example.org", "/.well-known/security.txt")[0] == 200
 
 
+def test_no_rule_blocks_a_challenge(tmp_path, ca):
+    ca.point_elsewhere(C)
+    with Site(tmp_path / "site", ca, A, allow=["192.0.2.1"], maintenance=True, redirect_from=[B, C]) as site:
+        site.start()
+        site.wait_state("valid", A, B)
+        assert site.get_secure(A).status == 403
+        assert site.get_secure(B).headers["location"] == site.get(C)[2]["location"] == f"https://{A}/"
+        stage = site.daemon.get(f"/v1/explain?node=https://{C}/")["stages"][0]
+        assert (stage["holds"], C in stage["text"]) == (False, True)
+
+
 def test_nothing_is_ordered_twice(tmp_path, ca):
     """The daemon is killed just before it can store the certificate; later, only the state directory is left."""
     with Site(tmp_path / "site", ca, A) as site:

@@ -358,14 +358,14 @@ def _stages_of_url(
     except ValueError as error:
         yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
+    of_acme = acme_stages(report.acme, parts.scheme, host, path)
+    yield from (Stage(name=name, holds=holds, text=text, setting="acme.enabled") for name, holds, text in of_acme)
     if moved := redirect_of(report, host, path):
         host = moved.hosts[0]
         yield _passes(
             "redirect", f"clients get one 301 to {host}, where the next stages apply", setting="services.redirect_from"
         )
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
-    of_acme = acme_stages(report.acme, parts.scheme, host, path)
-    yield from (Stage(name=name, holds=holds, text=text, setting="acme.enabled") for name, holds, text in of_acme)
     if parts.scheme == "http" and is_redirected(report, host, path) and not is_challenge:
         text = "the same redirect leads to HTTPS" if moved else "clients get 301 to HTTPS, where the next stages apply"
         yield _passes("redirect", text, setting="tls.redirect")
