@@ -23,6 +23,7 @@ from compose.local.run_directory import RunDirectory
 from compose.traffic.client import get_object
 from compose.waiting import WaitedInVainError
 from rosterd.errors import ProxyError
+from rosterd.model.members_only import MembersOnly
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.worker import OBSERVE
 from rosterd.proxy.socket import HAProxySocket, observe
@@ -215,7 +216,7 @@ class Place:
     async def running(self) -> Running | None:
         """Return the state of HAProxy without the server behind which requests wait; None if it does not answer."""
         try:
-            return (await observe(self._socket, OBSERVE)).without([(SERVICE, WAIT_SERVER)])
+            return MembersOnly().of(await observe(self._socket, OBSERVE), [(SERVICE, WAIT_SERVER)])
         except ProxyError:
             return None
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, StrEnum
 from typing import Final
 
-from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.member import Address, AdminState
 from rosterd.model.server import ServerKey
 
@@ -135,44 +133,6 @@ class Running:
     stopping: bool = False
     checking: Mapping[str, Collection[str]] | None = field(default=None, compare=False)
     """The servers of each service whose health check is running; None unless all servers were polled."""
-
-    def without(self, keys: Collection[ServerKey]) -> Running:
-        if not keys:
-            return self
-        return replace(self, backends=_MEMBERS_ONLY.of(self.backends, frozenset(keys)))
-
-
-_Backends = Mapping[str, Mapping[str, RunningServer]]
-
-
-class _MembersOnly:
-    """Removes static servers. With a backup server in each of a thousand services, only the changed ones are visited.
-
-    The others keep their identity, by which later stages skip them. Thread-safe: its state is replaced as one value.
-    """
-
-    def __init__(self) -> None:
-        self._last: tuple[frozenset[ServerKey], Mapping[str, list[str]], _Backends, _Backends] = frozenset(), {}, {}, {}
-
-    def of(self, backends: _Backends, keys: frozenset[ServerKey]) -> _Backends:
-        last_keys, names, last_backends, last = self._last
-        changed = changed_keys(last_backends, backends)
-        if keys != last_keys:
-            changed |= {service for service, _ in keys ^ last_keys}
-            names = defaultdict(list)
-            for service, name in keys:
-                names[service].append(name)
-        found = dict(last)
-        for service in changed:
-            if service in backends:
-                found[service] = with_changes(backends[service], {}, names.get(service, ()))
-            else:
-                found.pop(service, None)
-        self._last = keys, names, backends, found
-        return found
-
-
-_MEMBERS_ONLY = _MembersOnly()
 
 
 def was_reset(before: int, after: int) -> bool:

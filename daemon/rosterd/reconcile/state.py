@@ -25,6 +25,7 @@ from rosterd.model import (
 )
 from rosterd.model.fingerprint import Generation, of_running
 from rosterd.model.layered import between_common_ends, changed_keys, plain, with_changes
+from rosterd.model.members_only import MembersOnly
 from rosterd.policy import answer_of
 from rosterd.proxy.runtime_api.master import Processes
 
@@ -136,6 +137,7 @@ class HAProxyState:
         """The servers whose check has ever passed, in the order in which that was seen."""
         self._servers = _SeenServers()
         self._standby = _Standby()
+        self._members_only = MembersOnly()
         self._generation_of: Running | None = None
         self._has_seen = False
         self._newest: tuple[object, ...] = ()
@@ -162,7 +164,7 @@ class HAProxyState:
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
         if newest == self._newest:
             return
-        of_members = running.without(template_servers)
+        of_members = self._members_only.of(running, template_servers)
         self.generation = of_running(of_members, now, self.generation, self._generation_of, own_weights)
         self._generation_of = of_members
         self._see_servers(running, template_servers)
@@ -197,7 +199,7 @@ class HAProxyState:
         self._note_answered(newly_answering)
         if not self._has_seen:  # a server gets requests after its first check, in the time before this process too
             self._has_seen = True
-            found = running.without(template_servers).backends.items()
+            found = self._members_only.of(running, template_servers).backends.items()
             self._note_answered(
                 (service, name)
                 for service, servers in found

@@ -52,6 +52,7 @@ from rosterd.model import (
     SetWeight,
     Wait,
 )
+from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text import add_server
 from rosterd.reconcile.planning.dirty_set import DirtySet
 
@@ -100,6 +101,8 @@ class PlanningContext:
     """The latency of the last poll. A busy HAProxy starts its checks late too."""
     dirty: DirtySet = field(default_factory=DirtySet)
     """The previous diff, used as a cache."""
+    members_only: MembersOnly = field(default_factory=MembersOnly, compare=False)
+    """The filter that `dirty` was made with, also a cache."""
 
 
 def max_additions(servers: int) -> int:
@@ -372,7 +375,7 @@ def compare(
     """
     found = structure_reasons(desired, running) if text is None else text
     own = desired.contents.template_servers if desired.contents else {}
-    running = running.without(own)
+    running = (context.members_only if context else MembersOnly()).of(running, own)
     if context is None:
         reasons = (*found, *_all_reasons(desired, running))
         return Reload(reasons) if reasons else Nothing()

@@ -33,6 +33,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.model.layered import changed_keys
+from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.proxy.config_text.parser import frame_changes, section_names
 from rosterd.proxy.runtime_api.actions import is_word
@@ -360,6 +361,7 @@ class Planner:
         self.transitions = Transitions()
         self._converged: Desired | None = None
         self._text = RunningConfig()
+        self._members_only = MembersOnly()
         self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
 
     def knows_config_of(self, running: Running) -> bool:
@@ -444,6 +446,7 @@ class Planner:
                 polled_at=worker.polled_at,
                 latency_s=worker.latency_s,
                 dirty=transitions.dirty,
+                members_only=self._members_only,
             ),
             by_reload=worker.by_reload,
             on_trial=on_trial,
@@ -456,4 +459,4 @@ class Planner:
             self.transitions.forget()
         elif running is not None:
             leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
-            self.transitions.note(leaving, running.without(self._membership.template_servers), now)
+            self.transitions.note(leaving, self._members_only.of(running, self._membership.template_servers), now)
