@@ -28,6 +28,9 @@ class App(socketserver.ThreadingTCPServer):
     status = 200
     requests = 0
 
+    def handle_error(self, *_: object) -> None:
+        """HAProxy resets the connections of its checks."""
+
 
 class Handler(socketserver.StreamRequestHandler):
     server: App
