@@ -4,10 +4,12 @@ import gzip
 import json
 import re
 import socket
+import ssl
 import threading
 import time
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -214,13 +216,17 @@ def test_header_values_stay_text(edge, webs):
 def test_long_headers_fit_into_a_large_response_and_the_largest_maintenance_page(edge, tmp_path):
     page = tmp_path / "page.html"
     page.write_text("<p>Zurück um 9 'Uhr' # 100% \\n \"${A}\"\t\n\n".ljust(MAX_PAGE_BYTES - 1, "x"), encoding="utf-8")
-    keys = {"response_headers": {"Content-Security-Policy": "x" * 4000}, "maintenance_file": page}
+    keys = {
+        "response_headers": {"Content-Security-Policy": "x" * 3950, "Cache-Control": "max-age=60"},
+        "maintenance_file": page,
+    }
     with site() as server:
         edge.start(served_by(server, name="app", **keys), {"name": "b", "hosts": ["b"], "maintenance": True, **keys})
         assert {edge.get().body for _ in range(10)} == {PAGE}
     closed = edge.get("/", "b")
     assert (closed.status, closed.body, closed.headers["retry-after"]) == (503, page.read_bytes(), "60")
-    assert len(closed.headers["content-security-policy"]) == 4000
+    assert len(closed.headers["content-security-policy"]) == 3950
+    assert closed.headers["cache-control"] == "no-store"
 
 
 def test_compression_holds_on_the_canary_and_spares_events(edge):
@@ -264,10 +270,17 @@ def test_old_name_needs_one_redirect_from_http(edge, tmp_path):
         (tmp_path / "haproxy.cfg.tls" / name).write_bytes(authority().issue("a.test").bundle)
     port = free_port(edge.haproxy.address)
     tls = {"certificates": tmp_path, "bind": f"{edge.haproxy.address}:{port}", "acme_challenge": "127.0.0.1:1"}
+    tls["hsts_max_age_s"] = 60
     keys = {"hosts": ["a.test"], "redirect_from": ["www.a.test"], "allow": ["10.0.0.0/8"], "maintenance": True}
     edge.start({"name": "app", **keys}, sections={"tls": tls})
     assert edge.get("/x?y", "www.a.test").headers["location"] == "https://a.test/x?y"
     assert edge.get("/x", "www.a.test:81").headers["location"] == f"https://a.test:{port}/x"
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    with closing(HTTPSConnection(edge.haproxy.address, port, context=unverified, timeout=60)) as client:
+        client.request("GET", "/", headers={"Host": "www.a.test"})
+        with client.getresponse() as response:
+            assert (response.status, response.headers["strict-transport-security"]) == (301, "max-age=60")
     for host in "a.test", "www.a.test":
         edge.get("/.well-known/acme-challenge/token", host)
     assert re.search(r"(?m)^acme-challenge,BACKEND,(\d*,){5}2,", edge.haproxy.ask("show stat"))

@@ -97,12 +97,24 @@ def test_bad_tag_and_rejected_edit_hold_up_no_site(balancer):
     balancer.daemon.wait_event("config.candidate_rejected")
     blog = balancer.add_web(role="blog", hosts=BLOG)
     wait_site(balancer, BLOG, blog)
+    balancer.write_settings({"proxy": {"no_such_key": 1}})
+    assert "keeps it" in balancer.daemon.command("forget", "blog").stdout
     wait_site(balancer, SHOP, shop)
 
     balancer.settings["declared"] = [BLOCK | {"sticky": "cookie"}]
     balancer.write_settings()
     balancer.until(lambda: "rosterd-blog=" in balancer.get(BLOG)[2].get("set-cookie", ""), "the block's new key")
     assert_replays(balancer)
+
+
+def test_deploy_fails_on_a_check_that_only_its_own_tags_declare(balancer):
+    wait_site(balancer, SHOP, balancer.add_web(role="shop", hosts=SHOP))
+    for path, passes in (("/check", True), ("/die", False)):
+        new = balancer.add_web(role="shop", hosts=SHOP, check=path)
+        balancer.until(lambda new=new: balancer.daemon.server(new.name, "shop").get("up"), "the old check to pass")
+        response = balancer.agent.command("query", "-timeout=2s", "rosterd-server-use", new.name)
+        assert '"not_back":' in response
+        assert ("health check that its tags declare" not in response) is passes
 
 
 def test_owner_outlives_a_reboot_and_a_new_balancer_disagrees_visibly(tmp_path):

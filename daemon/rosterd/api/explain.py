@@ -26,6 +26,7 @@ from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.services.canaries import stand_ins, with_main_host
+from rosterd.services.claims import pending_options
 from rosterd.services.routes import DEFAULT, Route, Router
 from rosterd.settings import ServiceSettings, with_assignment
 from rosterd.settings.schema import effective_check
@@ -79,6 +80,9 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
     services = [service for service in report.services if service.matches(entry.subject.tags)]
     errors = [each for each in report.service_table.errors if entry.name in each.members]
     yield from (_fails("declaration", each.reason, remedy=each.remedy, setting="declared.hosts") for each in errors)
+    if not errors and (options := pending_options(report.claims or {}, entry.subject.tags)) is not None:
+        keys = " ".join(f"{key}={value}" for key, value in options) or "the keys of its block"
+        yield _passes("declaration", f"it declares {keys}, which applies when the members with other tags have gone")
     if not services:
         yield from () if errors else [_no_service(report, entry.subject)]
     elif report.decision is None:
@@ -262,6 +266,10 @@ def _has_check_port(report: Report, service: str) -> bool:
     return any(each.name == service and each.check.port for each in report.services)
 
 
+def _check_source(report: Report, service: str) -> str:
+    return "the tag check, or its [[declared]] block" if service in (report.claims or {}) else "services.check"
+
+
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     target = _check_target(report, service, seen)
     if not seen.checked:
@@ -270,7 +278,7 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
         return _fails("check", text, remedy=remedy, setting="services.check", service=service)
     if not seen.up:
         others = _OTHER_SETTINGS.get(seen.check_failure, "")
-        remedy = f"{target}if the server is healthy, change {others}services.check"
+        remedy = f"{target}if the server is healthy, change {others}{_check_source(report, service)}"
         if seen.check_failure is CheckFailure.REFUSED and not _has_check_port(report, service):
             remedy = server_remedies.when_refused(report.table.entries[seen.name].subject, service, seen.port) or remedy
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)

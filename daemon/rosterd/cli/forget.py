@@ -13,7 +13,7 @@ from rosterd.escaping import escaped, shown_name
 from rosterd.members.table import ROLE
 from rosterd.serf.forget_query import FORGOTTEN, IN_USE, QUERY, UNKNOWN
 from rosterd.serf.rpc import ask_balancers, members
-from rosterd.settings import SerfSettings, load
+from rosterd.settings import SerfSettings, load_serf
 
 ANSWER_WITHIN_S = 3.0
 
@@ -22,12 +22,12 @@ _WORDS = {
     IN_USE: "keeps it, because it has members: stop them first",
     UNKNOWN: "has no declared service of this name",
 }
-_SILENT = "does not respond: its rosterd is stopped or too old"
+_SILENT = "does not respond, and may keep it: repeat this when its rosterd runs again"
 
 
 def forget(settings_file: Path | None, service: str, reason: str) -> int:
     """Return 0 if some balancer has forgotten the service, and none may still have it."""
-    responses = asyncio.run(_ask(load(settings_file).serf, service))
+    responses = asyncio.run(_ask(load_serf(settings_file), service))
     for balancer, response in responses.items():
         click.echo(f"{escaped(service)}: {balancer} {_WORDS.get(response, _SILENT)}")
     if not responses:

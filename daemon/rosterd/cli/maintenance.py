@@ -21,7 +21,7 @@ from rosterd.serf import maintenance_query as query
 from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
 from rosterd.serf.rpc import ask_balancers, members
-from rosterd.settings import SerfSettings, load
+from rosterd.settings import SerfSettings, load_serf
 
 ANSWER_WITHIN_S: Final = 2.0
 INTERVAL_S: Final = 0.1
@@ -49,7 +49,7 @@ def switch(settings_file: Path | None, service: str, within_s: float, reason: st
     """
     if not NAME.fullmatch(service):
         raise NodeUnknown(f"{service[:80]!r} is not the name of a service")
-    states = asyncio.run(_switch(load(settings_file).serf, service, within_s, on=on))
+    states = asyncio.run(_switch(load_serf(settings_file), service, within_s, on=on))
     note_act(settings_file, f"{'maint' if on else 'ready'} --service {service}", reason)
     problems = {name: "" if state in _DONE[on] else _OBSTACLES.get(state, _SILENT) for name, state in states.items()}
     if as_json:

@@ -39,7 +39,7 @@ from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import ask_balancers, members, send_event
 from rosterd.serf.server_use_query import payload_for
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
-from rosterd.settings import SerfSettings, load
+from rosterd.settings import SerfSettings, load_serf
 from rosterd_node.deploy import Deploy, WorseError
 from rosterd_node.verdicts import CLOSE, LOST, QUERY, SILENT, Verdict, Waiter, WaitError, verdict_in
 
@@ -228,7 +228,7 @@ def status_and_members(settings_file: Path | None) -> tuple[Mapping[str, Any], M
 
 
 def cluster_for(settings_file: Path | None, skipped: Sequence[str]) -> Cluster:
-    return Cluster(_agent(load(settings_file).serf), _show_line, skipped)
+    return Cluster(_agent(load_serf(settings_file)), _show_line, skipped)
 
 
 def _agent(serf: SerfSettings) -> AgentAccess:
@@ -244,7 +244,7 @@ def _show_line(text: str) -> None:
 
 def note_act(settings_file: Path | None, act: str, reason: str) -> None:
     """Add an entry to the audit log of every balancer."""
-    asyncio.run(announce_act(_agent(load(settings_file).serf), act, reason))
+    asyncio.run(announce_act(_agent(load_serf(settings_file)), act, reason))
 
 
 def set_state(
@@ -264,7 +264,7 @@ def set_state(
 async def _set_state(
     settings_file: Path | None, names: Sequence[str], word: str, within_s: float, show: Show, reason: str
 ) -> None:
-    serf, state = load(settings_file).serf, AdminState(word)
+    serf, state = load_serf(settings_file), AdminState(word)
     agent, timeouts = _agent(serf), ChangeTimeouts(serf.request_timeout_s, within_s)
     outcomes = await change_state(agent.address, agent.auth_key, names, state, timeouts)
     await announce_act(agent, f"{word} {' '.join(names)}", reason)
@@ -296,7 +296,7 @@ def refuse_unknown_services(settings_file: Path | None, names: Sequence[str]) ->
         return
     with contextlib.suppress(DaemonUnreachable):
         known = [service["name"] for service in ask_daemon(settings_file, "/v1/status?limit=1")["services"]]
-        agent = _agent(load(settings_file).serf)
+        agent = _agent(load_serf(settings_file))
         nodes = nodes_of(asyncio.run(members(agent.address, agent.auth_key)))
         if unknown := sorted(services.difference(known, *(node.service_states for node in nodes))):
             raise NodeUnknown(f"there is no service {', '.join(map(repr, unknown))}; there are: {', '.join(known)}")

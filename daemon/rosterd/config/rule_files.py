@@ -85,6 +85,8 @@ def _filled(settings: Settings) -> tuple[Settings, list[str]]:
             problems.append(f"services.{key}: {path}: {not_utf8(error)}")
         except ValueError as error:
             problems.append(f"services.{key}: {error}")
+        if key == "basic_auth_file":
+            problems[-1] += " (unless rosterd has read a valid file since its start, nobody gets in)"
         return WatchedFile(str(path))
 
     def filled(service: Service) -> Service:

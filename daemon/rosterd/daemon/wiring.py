@@ -7,6 +7,7 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -37,6 +38,7 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.old_workers import OldWorkers, gone_members
+from rosterd.reconcile.pending_check import why_pending_check_fails
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
 from rosterd.reconcile.report import Report
@@ -144,9 +146,11 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
-        proxy = reconciler.rollout.last_good_or_candidate.settings.proxy
-        timing = CheckTiming(contents.options if contents else {}, proxy.server_timeout_s)
-        return server_use_query.answer_of(use_of(reconciler.report(), timing, workers, name, services))
+        report, settings = reconciler.report(), reconciler.rollout.last_good_or_candidate.settings
+        timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
+        found = use_of(report, timing, workers, name, services)
+        failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
+        return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)
 
     return {
         forget_query.QUERY: partial(_forget, reconciler),

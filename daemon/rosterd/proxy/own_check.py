@@ -32,11 +32,11 @@ async def passes(server: Server, service: ServiceSettings) -> bool:
     Without `server_tls`, a template may still use TLS. If the server passes here, HAProxy checks it again.
     """
     if service.server_tls:
-        return await _passes_by(service.server_tls, server, service)
-    return await _passes_by(None, server, service) or await _passes_by(_OF_A_TEMPLATE, server, service)
+        return await passes_by(service.server_tls, server, service)
+    return await passes_by(None, server, service) or await passes_by(_OF_A_TEMPLATE, server, service)
 
 
-async def _passes_by(tls: ServerTlsSettings | None, server: Server, service: ServiceSettings) -> bool:
+async def passes_by(tls: ServerTlsSettings | None, server: Server, service: ServiceSettings) -> bool:
     check = service.check
     try:
         async with asyncio.timeout(check.timeout_s):

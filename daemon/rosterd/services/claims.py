@@ -18,9 +18,10 @@ from typing import Final
 
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.declarers import NO_DEMAND, Demand, Invalid, Offer
-from rosterd.services.permits import MAX_ROUTES, Options, Permits, Refusal, Request
+from rosterd.services.permits import MAX_ROUTES, Options, Permits, Refusal, Request, options_of
 from rosterd.services.routes import Route
 from rosterd.services.table import ServiceError, Source
+from rosterd_node.declaration import DeclarationError, parse
 
 REMEMBER_S: Final = 86_400.0
 
@@ -89,6 +90,17 @@ def settle(
     services = {role: _service(role, claims[role], permits, last) for role in sorted(claims)}
     valid = {role: each for role, each in services.items() if isinstance(each, DeclaredService)}
     return Settlement({role: claims[role] for role in valid}, valid, tuple(turn.objections))
+
+
+def pending_options(claims: Claims, tags: Mapping[str, str]) -> Options | None:
+    """Return the keys that a member declares, if its service keeps other ones for its older members."""
+    try:
+        declaration = parse(tags)
+    except DeclarationError:
+        return None
+    if declaration is None or (claim := claims.get(declaration.role)) is None:
+        return None
+    return None if options_of(declaration) == claim.options else options_of(declaration)
 
 
 def _service(role: str, claim: Claim, permits: Permits, last: Settlement) -> DeclaredService | Refusal:

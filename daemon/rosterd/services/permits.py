@@ -27,6 +27,10 @@ Options = tuple[tuple[str, Any], ...]
 """The keys besides its routes that a member's tags give a service."""
 
 
+def options_of(declaration: Declaration) -> Options:
+    return tuple((key, value) for key in OPTIONS if (value := getattr(declaration, key)) is not None)
+
+
 @dataclass(frozen=True, slots=True)
 class Refusal:
     reason: str
@@ -108,8 +112,7 @@ class Permits:
         if others:
             reason = "its hosts are under different [[declared]] blocks, and a service has the rules of one"
             return Refusal(reason, "declare them with different roles")
-        options = tuple((key, value) for key in OPTIONS if (value := getattr(declaration, key)) is not None)
-        request = Request(block, routes, options)
+        request = Request(block, routes, options_of(declaration))
         service = self.service(declaration.role, request)
         return service if isinstance(service, Refusal) else request
 

@@ -22,13 +22,15 @@ from rosterd.paths import ENV_PREFIX, OVERRIDES_VARIABLE, SETTINGS_VARIABLE
 from rosterd.services.spec import ServiceSettings
 from rosterd.settings.overrides import Overrides, present_overrides
 from rosterd.settings.schema import Settings
-from rosterd.settings.sections import AdminSettings, PolicySettings
+from rosterd.settings.sections import AdminSettings, PolicySettings, SerfSettings
 from rosterd.settings.wording import reason_of
 from rosterd.system.files import MAX_SETTINGS_BYTES, not_utf8, parse_json, parse_toml, read_text
 from rosterd.values import STORED
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
+
+SectionT = TypeVar("SectionT", bound=BaseModel)
 
 Location = tuple[int | str, ...]
 """The path of a key in pydantic's errors: `("services", 0, "check", "path")`."""
@@ -334,12 +336,23 @@ def _with_old_event_names(settings: Settings) -> Settings:
 
 def load_admin(path: Path | None) -> AdminSettings:
     """Read the section `admin` alone, whatever the mistakes in others; SettingsError if that section is invalid."""
+    return _load_section(path, "admin", AdminSettings)
+
+
+def load_serf(path: Path | None) -> SerfSettings:
+    """Read the section `serf` in the same way, so that a rejected edit keeps nobody from draining a node."""
+    return _load_section(path, "serf", SerfSettings)
+
+
+def _load_section(path: Path | None, name: str, model: type[SectionT]) -> SectionT:
     files = _files(path)
     try:
-        given = reduce(overridden, (*files.values(), from_variables(os.environ)))
-        return AdminSettings.model_validate(given.get("admin", {}))
+        sources = [*(copy.deepcopy(dict(each)) for each in files.values()), from_variables(os.environ)]
+        for source in sources:
+            compat.rename_settings(source)
+        return model.model_validate(reduce(overridden, sources).get(name, {}))
     except ValidationError as error:
-        raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, "admin"))) from error
+        raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, name))) from error
 
 
 def _read_overrides() -> Overrides:
@@ -379,9 +392,6 @@ def _unknown_variables() -> Iterator[str]:
         if section.lower() not in Settings.model_fields:
             hint = "" if nested else "; a key is given as ROSTERD_SECTION__KEY, with two underscores"
             yield f"{variable}: there is no section {section.lower()}{hint}{nearest_variable(variable)}"
-
-
-SectionT = TypeVar("SectionT", bound=BaseModel)
 
 
 def with_assignment(

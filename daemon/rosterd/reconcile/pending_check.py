@@ -1,0 +1,44 @@
+"""Tries the health check that a new member declares, while its service still has that of the old members.
+
+HAProxy gets the new check only when the last old member has gone. That is too late for a deploy to fail on it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from rosterd.model import Member
+from rosterd.proxy.own_check import passes_by
+from rosterd.reconcile.report import Report
+from rosterd.services.blocks import DeclaredService
+from rosterd.services.claims import pending_options
+from rosterd.settings import Settings
+from rosterd.settings.schema import effective_service
+
+WITHIN_S: Final = 1.0
+"""A query waits for the result. A slower check counts as passed, since HAProxy would give it more time."""
+
+
+async def why_pending_check_fails(report: Report, settings: Settings, name: str) -> str:
+    """Return an empty text unless the member declares another check than its service has, and fails that."""
+    entry = report.table.entries.get(name)
+    if entry is None or not isinstance(member := entry.subject, Member) or member.role is None:
+        return ""
+    present = report.service_table.by_name.get(member.role)
+    server = report.decided.lines.get(member.role, {}).get(name)
+    options = pending_options(report.claims or {}, member.tags)
+    is_refused = (member.role, name) in report.service_table.barred
+    if options is None or server is None or is_refused or not isinstance(present, DeclaredService):
+        return ""
+    future = settings.declared[present.block].service(present.block, present.name, present.routes, dict(options))
+    if (future.check, future.protocol) == (present.check, present.protocol):
+        return ""
+    effective = effective_service(future, settings.proxy)
+    try:
+        if await asyncio.wait_for(passes_by(effective.server_tls, server, effective), WITHIN_S):
+            return ""
+    except TimeoutError:
+        return ""
+    request = f"{effective.check.method} {effective.check.path} over {future.protocol}"
+    return f"{present.name}: fails the health check that its tags declare ({request}): correct check or protocol"
