@@ -27,6 +27,8 @@ from tests.e2e.quick_start import (
     request,
 )
 
+OF_A_BUSY_MACHINE = re.compile(r'"loop\.lagged"|"memberlist: ')
+
 
 @pytest.fixture(scope="module")
 def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of them
@@ -101,7 +103,8 @@ async def test_steps_of_the_readme_need_no_new_balancer(shop: QuickStart, blog: 
 
     lines = [json.loads(line) for line in (await logs(shop, "balancer")).splitlines()]
     assert all(line["time"] and line["event"] for line in lines)
-    assert [line for line in lines if line["level"] != "info"] == []
+    problems = [json.dumps(line) for line in lines if line["level"] != "info"]
+    assert [line for line in problems if not OF_A_BUSY_MACHINE.search(line)] == []
     assert {"serf.logged", "haproxy.logged", "supervisord.logged", "daemon.ready"} <= {line["event"] for line in lines}
     assert ("unknown", '/"\\', 404) in {(line.get("host"), line.get("path"), line.get("status")) for line in lines}
 

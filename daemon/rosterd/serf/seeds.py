@@ -224,7 +224,9 @@ class SeedJoiner:
         try:
             await join(self._address, self._auth_key, endpoint, self._join_timeout)
         except SerfError as error:
-            if self._is_news(endpoint, "refused"):
+            if self._said.get(endpoint, "joined") == "joined":  # nodes start in any order, so one failure is usual
+                self._said[endpoint] = "failed once"
+            elif self._is_news(endpoint, "refused"):
                 log.warning("seed.join_failed", seed=endpoint, reason=str(error))
             return
         if self._is_news(endpoint, "joined"):
