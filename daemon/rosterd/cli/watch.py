@@ -29,6 +29,7 @@ IDLE_S: Final = 3.0
 
 INTERVAL_S: Final = 0.2
 RESPONSE_S: Final = 2.0
+MAX_PAUSE_S: Final = 8.0
 SILENT_AFTER_S: Final = 5.0
 
 UNKNOWN: Final = "unknown"
@@ -158,13 +159,22 @@ class Watch:
                     self._known = await self.balancers()
 
     async def _poll(self, name: str, payloads: Sequence[bytes]) -> None:
-        """Ask one balancer, one query at a time: a slow one gets no backlog, and delays no other."""
+        """Ask one balancer, one query at a time, so that it delays no other.
+
+        A busy daemon works off expired queries too. Without a pause after each, the wait beside this watch would get
+        no response either, and fail a good deploy.
+        """
+        pause_s = 0.0
         for payload in cycle(payloads):
             with contextlib.suppress(SerfError):  # the agent may be restarting; silence shows in the verdict
                 found = await ask_balancers(self.address, self.auth_key, QUERY, payload, [name], RESPONSE_S)
                 if name in found:
                     self._take(name, counted_in(found[name]))
-            await asyncio.sleep(INTERVAL_S * max(1, len(self._known) / 2))  # each query is gossiped to all members
+                    pause_s /= 2
+                else:
+                    pause_s = min(MAX_PAUSE_S, 2 * pause_s + RESPONSE_S)
+            interval_s = INTERVAL_S * max(1, len(self._known) / 2)  # each query is gossiped to all members
+            await asyncio.sleep(max(interval_s, pause_s))
 
     def _take(self, sender: str, response: Counted | str) -> None:
         if isinstance(response, str):
