@@ -158,7 +158,6 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         server_use_query.QUERY: use,
         server_use_query.CLOSE: partial(use, closes=True),
         canary_watch.QUERY: reconciler.canaries.answer,
-        watch_query.QUERY: ReleaseWatches(reconciler.weighting.outliers.socket, reconciler.report).answer,
     }
 
 
@@ -207,16 +206,15 @@ def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
     ).run
     maintenance = Maintenance(settings, reconciler)
     yield maintenance.run
-    yield BalancerResponder(
-        address=serf.host_port,
-        auth_key=auth_key,
-        answers={
-            **balancer_answers(reconciler, impatient_master(settings.proxy)),
-            maintenance_query.QUERY: maintenance.answer,
-        },
-        waits=(serf.backoff_first_s, serf.backoff_max_s),
-        rng=random.SystemRandom(),
-    ).run
+    waits = serf.backoff_first_s, serf.backoff_max_s
+    responder = partial(
+        BalancerResponder, address=serf.host_port, auth_key=auth_key, waits=waits, rng=random.SystemRandom()
+    )
+    answers = balancer_answers(reconciler, impatient_master(settings.proxy))
+    yield responder(answers={**answers, maintenance_query.QUERY: maintenance.answer}).run
+    # A watch asks many times a second. On a busy machine, the wait of its own deploy would starve behind it.
+    watches = ReleaseWatches(reconciler.weighting.outliers.socket, reconciler.report)
+    yield responder(answers={watch_query.QUERY: watches.answer}, user_events=()).run
     if serf.seeds:
         yield SeedJoiner(
             address=serf.host_port,

@@ -141,10 +141,10 @@ class BalancerResponder:
     """Responds to queries for balancers, and logs audit events, over its own connection to the agent.
 
     `answers` maps each query to a function from payload to response. `waits` are the first and the longest
-    reconnection delay in seconds.
+    reconnection delay in seconds. Of several responders, one has the audit event in its `user_events`.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  keyword-only
         self,
         *,
         address: tuple[str, int],
@@ -152,7 +152,9 @@ class BalancerResponder:
         answers: Mapping[str, Answer],
         waits: tuple[float, float],
         rng: random.Random,
+        user_events: tuple[str, ...] = (EVENT,),
     ) -> None:
+        self._user_events = user_events
         self._address = address
         self._auth_key = auth_key
         self._answers = answers
@@ -178,7 +180,7 @@ class BalancerResponder:
             await asyncio.sleep(next(waits))
 
     def _wanted(self) -> Iterator[str]:
-        yield f"user:{EVENT}"
+        yield from (f"user:{name}" for name in self._user_events)
         yield from (f"query:{name}" for name in self._answers)
 
     async def _respond(self, agent: Agent, query: QueryEvent) -> None:
