@@ -148,7 +148,8 @@ def _of_requests(status: Json) -> Iterator[Trouble]:
 
 def _what_it_lacks(service: Json) -> str:
     if service.get("forgotten_in_s") is not None:
-        return f"has no members; if the site is gone for good, run `rosterd forget {service['name']}`"
+        remedy = f"if it is gone for good, run `rosterd forget {service['name']}`"
+        return f"has no members (the registrar's log says why a container is none); {remedy}"
     return "has no healthy server" if states_in(service).total() else "has no servers"
 
 

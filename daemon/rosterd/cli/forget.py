@@ -15,7 +15,11 @@ from rosterd.serf.forget_query import FORGOTTEN, IN_USE, QUERY, UNKNOWN
 from rosterd.serf.rpc import ask_balancers, members
 from rosterd.settings import SerfSettings, load_serf
 
-ANSWER_WITHIN_S = 3.0
+ANSWER_WITHIN_S = 2.0
+AGAIN_AFTER_S = 0.2
+
+OTHERS_WITHIN_S = 15.0
+"""Right after the last member has gone, some balancers have yet to learn of it."""
 
 _WORDS = {
     FORGOTTEN: "has forgotten it",
@@ -44,5 +48,12 @@ async def _ask(serf: SerfSettings, service: str) -> Mapping[str, str]:
     alive = (each for each in await members(address, key) if each.status == b"alive")
     names = sorted(shown_name(each.name) for each in alive if each.tags.get(b"role") == ROLE.encode())
     payload = service.encode("ascii", "replace")[:128]
-    responses = await ask_balancers(address, key, QUERY, payload, names, ANSWER_WITHIN_S)
-    return {name: responses.get(name, b"").decode("ascii", "replace") for name in names}
+    responses, clock = dict.fromkeys(names, ""), asyncio.get_running_loop().time
+    began_at = clock()
+    while open_ones := [name for name in names if responses[name] not in (FORGOTTEN, UNKNOWN)]:
+        found = await ask_balancers(address, key, QUERY, payload, open_ones, ANSWER_WITHIN_S)
+        responses |= {name: response.decode("ascii", "replace") for name, response in found.items()}
+        if clock() - began_at > (OTHERS_WITHIN_S if FORGOTTEN in responses.values() else ANSWER_WITHIN_S):
+            break
+        await asyncio.sleep(AGAIN_AFTER_S)
+    return responses

@@ -23,15 +23,15 @@ import structlog
 
 from rosterd.compat import OldName
 from rosterd.config.files import Sources, TemplateFiles
+from rosterd.config.harmful_edits import harm_of
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
-from rosterd.policy.candidates import matching_members, moved_servers
+from rosterd.policy.candidates import matching_members
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
-from rosterd.settings.schema import lost_default
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import stamp_of
@@ -161,9 +161,7 @@ class Edits:
         if found in (newest, self.rollout.rejected):
             self.rollout.confirm(found)
             return False
-        applied, tags = self.rollout.last_good_or_candidate, (each.tags for each in table.members())
-        lost = lost_default(applied.settings, found.settings, tags)
-        if harm := lost or moved_servers(applied.ports, found.ports, table.members()):
+        if harm := harm_of(self.rollout.last_good_or_candidate, found, table):
             self._refuse(harm, KEPT)
             return False
         self._propose(found)

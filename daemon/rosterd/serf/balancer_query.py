@@ -144,7 +144,7 @@ class BalancerResponder:
     reconnection delay in seconds. Of several responders, one has the audit event in its `user_events`.
     """
 
-    def __init__(  # noqa: PLR0913  keyword-only
+    def __init__(
         self,
         *,
         address: tuple[str, int],

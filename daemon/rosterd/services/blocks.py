@@ -62,9 +62,10 @@ class Block(ServiceSettings):
     )
     max_services: int = Field(
         200,
-        ge=1,
+        ge=0,
         le=10_000,
-        description="Maximum number of services under this block, remembered ones included; each has up to 100 routes",
+        description="Maximum number of services under this block, remembered ones included; each has up to 100 routes. "
+        "0 closes its names",
     )
 
     _inherited: Mapping[str, Any] = PrivateAttr(default_factory=dict)

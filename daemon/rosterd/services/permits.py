@@ -77,8 +77,11 @@ class Permits:
                 return Refusal(
                     f"host {route.host} belongs to the service {owner} of the settings", "choose another one"
                 )
-            if pattern in self._block_of:
-                return self._over_configured_path(route) or self._block_of[pattern]
+            if (number := self._block_of.get(pattern)) is None:
+                continue
+            if not self.blocks[number].max_services:
+                return Refusal(f"{route} is closed by declared.max_services = 0", "choose another one")
+            return self._over_configured_path(route) or number
         if not route.host:
             remedy = 'add the tag hosts, or a [[declared]] block with hosts = ["*"]'
             return Refusal("paths without hosts are not allowed", remedy)

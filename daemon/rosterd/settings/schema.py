@@ -99,7 +99,7 @@ class Settings(Section):
         if not isinstance(given, Mapping) or not given.get("declared") or "services" in given:
             return validate(given)
         settings = validate({**given, "services": ()})
-        settings.model_fields_set.discard("services")  # for `lost_default`
+        settings.model_fields_set.discard("services")  # for `config/harmful_edits`
         return settings
 
     @model_validator(mode="after")
@@ -255,18 +255,6 @@ def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:
     """Return the names of the services that only the old settings have."""
     kept = {service.name for service in new.services}
     return tuple(service.name for service in old.services if service.name not in kept)
-
-
-def lost_default(old: Settings, new: Settings, tags_of_members: Iterable[Mapping[str, str]]) -> str:
-    """Return an error if a first block would remove the default service, which nobody has written, while it is used."""
-    if "services" in old.model_fields_set | new.model_fields_set or new.services or not old.services:
-        return ""
-    if not any(map(old.services[0].matches, tags_of_members)):
-        return ""
-    return (
-        "declared: with a block there is no default service, but members serve in nodes: add a section [[services]] "
-        'with name = "nodes" to keep it, or write services = [] at the top of the file'
-    )
 
 
 def needs_restart(key: str) -> bool:

@@ -12,7 +12,6 @@ from rosterd.services.permits import Permits
 from rosterd.services.routes import Router
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings
-from rosterd.settings.schema import lost_default
 from tests.support.members import record, table_of
 
 APPS = {"hosts": ["*.apps.test"]}
@@ -209,12 +208,9 @@ def test_block_that_cannot_work_is_refused(given, cause):
         Settings(**given)
 
 
-def test_first_block_does_not_silently_remove_the_default_service_while_it_has_members():
-    blocks, member = Settings(declared=[APPS]), {"role": "backend"}
-    assert blocks.services == ()
-    assert "nodes" in lost_default(Settings(), blocks, [member])
-    assert not lost_default(Settings(), blocks, [shop()])
-    assert not lost_default(Settings(), Settings(declared=[APPS], services=[]), [member])
+def test_block_without_room_closes_its_names_to_present_members_too():
+    closed = Site(ANY, APPS | {"max_services": 0}, claims=Site(ANY).see(a=shop()).claims).see(a=shop())
+    assert (closed.claims, closed.route("shop.apps.test"), list(closed.refused)) == ({}, None, ["a"])
 
 
 @pytest.mark.parametrize("seed", range(20))
