@@ -19,6 +19,7 @@ from tests.faults.pebble import Pebble, problem
 from tests.support.authority import authority
 from tests.support.balancer import Balancer, replace, throughout
 from tests.support.handshake import certificate_shown
+from tests.support.rules import BCRYPT
 
 PORT = 8443
 TOKEN = "T0ken-of_43_characters" + "x" * 21
@@ -163,6 +164,18 @@ def test_no_rule_blocks_a_challenge(tmp_path, ca):
         assert site.get_secure(B).headers["location"] == site.get(C)[2]["location"] == f"https://{A}/"
         stage = site.daemon.get(f"/v1/explain?node=https://{C}/")["stages"][0]
         assert (stage["holds"], C in stage["text"]) == (False, True)
+
+
+def test_no_password_is_taken_without_tls(tmp_path, ca):
+    ca.point_elsewhere(B)
+    (users := tmp_path / "users").write_text(f"ada:{BCRYPT}\n")
+    with Site(tmp_path / "site", ca, A, B, basic_auth_file=str(users)) as site:
+        site.start()
+        site.wait_state("valid", A)
+        site.wait_state("failed", B)
+        assert (site.get(A)[0], site.get(B)[0], site.get_secure(A).status) == (301, 301, 401)
+        stages = site.daemon.get(f"/v1/explain?node=http://{B}/")["stages"]
+        assert "tls.redirect" in [stage["setting"] for stage in stages]
 
 
 def test_nothing_is_ordered_twice(tmp_path, ca):

@@ -374,7 +374,8 @@ def _stages_of_url(
             "redirect", f"clients get one 301 to {host}, where the next stages apply", setting="services.redirect_from"
         )
     is_challenge = report.tls.acme_challenge and path.startswith("/.well-known/acme-challenge/")
-    if parts.scheme == "http" and is_redirected(report, host, path) and not is_challenge:
+    upgrades = is_redirected(report, host, path)
+    if parts.scheme == "http" and upgrades and not is_challenge:
         text = "the same redirect leads to HTTPS" if moved else "clients get 301 to HTTPS, where the next stages apply"
         yield _passes("redirect", text, setting="tls.redirect")
     found = Router(report.services, report.unrouted, report.service_table.fences).matching(host, path)
@@ -390,6 +391,9 @@ def _stages_of_url(
         yield _passes("route", "no route matches, and this is the default service", service=name)
     else:
         yield _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)
+    if parts.scheme == "http" and service.basic_auth_file and report.acme and report.tls.redirect and not upgrades:
+        text = "clients get 301 to HTTPS even without a certificate, since the service has a password"
+        yield _passes("redirect", text, setting="tls.redirect")
     for key, text, remedy in verdicts(report, service, host, path, client):
         yield Stage(name="rule", holds=not remedy, text=text, remedy=remedy, setting=f"services.{key}", service=name)
         if remedy:
