@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import sys
 import urllib.request
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -12,6 +13,8 @@ from tests.support.balancer import ADMIN_PORT, PROGRAM
 from tests.support.certificate import Certificate
 
 TOO_OLD = 7
+# With Debian 12's Python, the third release refuses every certificate.
+WITHOUT_HTTPS = {FIRST, THIRD} if sys.version_info < (3, 11, 5) else {FIRST}
 
 
 def paths(value, path=""):
@@ -104,7 +107,7 @@ def check_recording(balancer, writer, reader):
 
 def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path_factory, commit, release):
     with ShippedBalancer(tmp_path_factory.mktemp("b"), release) as balancer:
-        https = serve_https(balancer, tmp_path_factory.mktemp("tls")) if commit != FIRST else None
+        https = serve_https(balancer, tmp_path_factory.mktemp("tls")) if commit not in WITHOUT_HTTPS else None
         balancer.start()
         nodes = [balancer.add_node(release) for _ in range(3)]
         balancer.wait_served(*nodes)

@@ -274,7 +274,7 @@ def test_clients_choose_no_key_exchange_or_cipher_that_is_weak_or_costly(site: S
     served = {
         (version, curve, cipher): _is_served(site, version, curve, cipher)
         for version, curve, cipher in (
-            (new, "X25519", "DEFAULT"),
+            (new, "prime256v1", "DEFAULT"),
             (new, "secp384r1", "DEFAULT"),
             (new, "secp521r1", "DEFAULT"),
             (old, "prime256v1", "ECDHE-ECDSA-AES128-GCM-SHA256"),
