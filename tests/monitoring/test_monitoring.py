@@ -40,7 +40,9 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         bundle = Certificate.make(directory, "site.example", made.address).bundle
         (folder / "site.pem").write_text(bundle, encoding="ascii")
         made.settings["tls"] = {"certificates": str(folder), "bind": f"{made.address}:8443", "redirect": False}
-        made.settings["services"] = [{"name": "nodes", "prefer": "zone", "wait_for_server_s": 5}]
+        made.settings["services"] = [
+            {"name": "nodes", "prefer": "zone", "wait_for_server_s": 5, "allow": ["127.0.0.0/8"]}
+        ]
         made.write_settings()
         made.start()
         made.agent.set_tags(role="balancer", zone="eu-1")
@@ -48,7 +50,9 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         made.wait_served(stays, goes)
         made.remove(goes)
         made.get()
-        made.until(lambda: "rosterd_requests_waiting" in names(scraped(made)), "the first figures of traffic")
+        assert made.get("refused_as_no_host!")[0] == 400
+        of_traffic = {"rosterd_requests_waiting", "rosterd_requests_refused_total"}
+        made.until(lambda: of_traffic <= names(scraped(made)), "the first figures of traffic")
         yield made
 
 

@@ -160,7 +160,7 @@ def test_check_and_daemon_accept_and_reject_the_same_edits(balancer: Balancer) -
     """Both find a file beside the configuration, and both reject an address that only a start of HAProxy would miss."""
     balancer.wait_converged()
     good = balancer.template.read_text()
-    relative = good.replace("global\n", "global\n    default-path config\n", 1)
+    relative = good.replace("\nglobal\n", "\nglobal\n    default-path config\n", 1)
     relative += "backend page\n    errorfile 503 page.http\n"
     (balancer.directory / "page.http").write_text("HTTP/1.0 503 Away\r\n\r\n")
     mark = balancer.daemon.mark()
