@@ -16,6 +16,8 @@ from rosterd.settings import ServiceSettings, Settings
 
 _COMMENT = re.compile(r"(?m)^[ \t]*#.*")
 _NETWORK = re.compile(r"(?<![0-9a-f.:])[0-9a-f.:]+/[0-9]+")
+_REFUSES_CLIENT = re.compile(r"status 403|\b(deny|reject|silent-drop) (if|unless)\b")
+_REFUSES_USER = re.compile(r"status 401|http-request auth\b")
 
 
 def check_access_rules(template: Template, settings: Settings, text: str) -> None:
@@ -30,7 +32,8 @@ def check_access_rules(template: Template, settings: Settings, text: str) -> Non
 
 
 def _unenforced(services: Iterable[ServiceSettings], config: str) -> Iterable[tuple[str, str]]:
-    networks, asks_for_passwords = set(_NETWORK.findall(config)), "http_auth" in config
+    networks = set(_NETWORK.findall(config) if _REFUSES_CLIENT.search(config) else ())
+    asks_for_passwords = "http_auth" in config and _REFUSES_USER.search(config)
     for each in services:
         if not networks.issuperset(map(str, each.allow or ())):
             yield each.name, "services.allow"
