@@ -14,9 +14,10 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from http import HTTPStatus
 from pathlib import Path
 
 from rich.console import Console
@@ -25,7 +26,7 @@ from rich.text import Text
 from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import LastAnswer, picture, refresh, text_of
 from tests.page.browser import Browser, Look, browser
-from tests.support.balancer import Balancer
+from tests.support.balancer import Balancer, WebNode
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 DESK = Look(width=1200, height=900, still=True)
@@ -34,22 +35,21 @@ WIDE = 130
 HISTORY_S = 240
 """The load runs this long before the first picture, so that the charts have something to show."""
 
-SERVICES = {
-    "shop": (3, {"hosts": ["shop.example.com"]}),
-    "api": (3, {"hosts": ["shop.example.com"], "paths": ["/wait"]}),
-    "blog": (2, {"hosts": ["blog.example.com"]}),
-    "docs": (2, {"hosts": ["docs.example.com"]}),
-    "auth": (2, {"hosts": ["auth.example.com"]}),
-    "admin": (1, {"hosts": ["admin.example.com"]}),
+SITES = {
+    "shop-app": (2, {"hosts": "shop.example.com"}),
+    "shop-api": (2, {"hosts": "shop.example.com", "paths": "/api", "strip_path": "true"}),
+    "blog-web": (2, {"hosts": "blog.example.com"}),
+    "wiki-web": (1, {"hosts": "wiki.example.com"}),
+    "auth-web": (2, {"hosts": "auth.example.com"}),
 }
-"""The number of servers and the routes of each service."""
+"""The number of members and the tags of each role, named as the registrar names Compose services."""
 
 
 @contextmanager
-def running(services: Sequence[Mapping[str, object]] = ()) -> Iterator[Balancer]:
+def running(**settings: object) -> Iterator[Balancer]:
     with (
         tempfile.TemporaryDirectory(prefix="shots-") as directory,
-        Balancer(Path(directory), {"services": list(services)} if services else None) as balancer,
+        Balancer(Path(directory), settings) as balancer,
     ):
         balancer.start()
         yield balancer
@@ -114,7 +114,7 @@ def draw(name: str, title: str, lines: Iterable[Text], columns: int = 80) -> Non
     """Draw lines of a terminal, as text in a picture."""
     console = Console(record=True, width=columns, file=io.StringIO(), highlight=False, force_terminal=True)
     for line in lines:
-        console.print(line, no_wrap=True)
+        console.print(line)
     drawn = console.export_svg(title=title, unique_id=name)
     # The picture does not load a font from the web, because each reader has one with a fixed width.
     own = re.sub(r"@font-face \{.*?\}\s*", "", drawn, flags=re.DOTALL)
@@ -122,31 +122,33 @@ def draw(name: str, title: str, lines: Iterable[Text], columns: int = 80) -> Non
     sys.stdout.write(f"wrote {name}.svg\n")
 
 
-def take_six(chromium: Browser) -> None:
-    """Six services: first all healthy, after a drain and a graceful stop; then one degraded and one down."""
-    services = [{"name": name, "match": {"role": name}, **routes} for name, (_, routes) in SERVICES.items()]
-    targets = [(f"{name}.example.com", "/", 30 / number) for number, name in enumerate(SERVICES, 1) if name != "api"]
-    with running(services) as balancer:
-        names = [(f"{role}{n}", role) for role, (servers, _) in SERVICES.items() for n in range(1, servers + 1)]
-        webs = {name: balancer.add_web(name=name, role=role) for name, role in [*names, ("shop4", "shop")]}
-        steps: tuple[Callable[[], object], ...] = (
-            lambda: webs["shop2"].agent.set_tags(state="drain"),
-            lambda: webs["shop2"].agent.set_tags(state="ready"),
-            lambda: balancer.remove(webs["shop4"]),
-        )
-        with clients(balancer, [*targets, *[("shop.example.com", "/wait/0.04", 12)] * 2]):
-            for step in steps:
-                time.sleep(HISTORY_S / len(steps))
-                step()
-            take(chromium, balancer, "page-dark", "6 healthy", replace(DESK, dark=True), opened="shop")
-            webs["blog2"].server.kill()
-            webs["admin1"].server.kill()
-            time.sleep(HISTORY_S / 8)
-            take(chromium, balancer, "page-light", "1 degraded", opened="blog")
-            take(chromium, balancer, "page-phone", "1 degraded", PHONE)
+def take_sites(chromium: Browser) -> None:
+    """Declared sites: first all healthy, after a deploy; then one loses a server, and one fails requests."""
+    with running(services=[], declared=[{"hosts": ["*"], "wait_for_server_s": 30}]) as balancer:
+
+        def start(role: str, number: int) -> WebNode:
+            return balancer.add_web(name=f"{role}-{number}", role=role, **SITES[role][1])
+
+        webs = {role: [start(role, n + 1) for n in range(members)] for role, (members, _) in SITES.items()}
+        balancer.until(lambda: balancer.get("auth.example.com")[0] == HTTPStatus.OK, "the last site")
+        targets = [(f"{name}.example.com", "/", 30 / n) for n, name in enumerate(("shop", "blog", "wiki", "auth"), 1)]
+        with clients(balancer, [*targets, *[("shop.example.com", "/api/wait/0.04", 12)] * 2]):
+            time.sleep(HISTORY_S * 0.8)
+            for number in (3, 4):
+                start("shop-app", number)
+            time.sleep(HISTORY_S * 0.05)
+            balancer.remove(*webs["shop-app"])
+            time.sleep(HISTORY_S * 0.15)
+            take(chromium, balancer, "page-sites", "5 healthy", replace(DESK, height=620))
+            take(chromium, balancer, "page-dark", "5 healthy", replace(DESK, dark=True), opened="shop-app")
+            webs["blog-web"][1].server.kill()
+            webs["wiki-web"][0].server.fail_some()
+            time.sleep(HISTORY_S / 3)
+            take(chromium, balancer, "page-light", "2 degraded", opened="blog-web")
+            take(chromium, balancer, "page-phone", "2 degraded", PHONE)
             take_top(balancer)
             take_command("status", balancer, "status", "--unhealthy")
-            take_command("explain", balancer, "explain", "blog2")
+            take_command("explain", balancer, "explain", "blog-web-2")
 
 
 def take_one(chromium: Browser) -> None:
@@ -168,7 +170,7 @@ def take_many(chromium: Browser) -> None:
         {"name": f"site{n}", "hosts": [f"site{n}.example.com"], "match": {roles.get(n, "all"): "yes"}}
         for n in range(200)
     ]
-    with running(services) as balancer:
+    with running(services=services) as balancer:
         balancer.add_web(name="web1", all="yes", pair="yes")
         balancer.add_web(name="web2", all="yes")
         fails = balancer.add_web(name="web3", solo="yes", pair="yes")
@@ -203,7 +205,7 @@ def take_balancers(_: Browser) -> None:
 
 SCENES: dict[str, Callable[[Browser], None]] = {
     "demo": lambda _: take_demo(),
-    "six": take_six,
+    "sites": take_sites,
     "one": take_one,
     "many": take_many,
     "balancers": take_balancers,
