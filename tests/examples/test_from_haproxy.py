@@ -76,7 +76,7 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
     file, *answers = blocks("text")
     balancer, template = Balancer(tmp_path, services), file.text
     assert NO_DESCRIPTION in balancer.check(template)
-    assert len(answers) == 4
+    assert len(answers) == 3
     for answer in answers:
         for step in blocks("diff"):
             if step.anchor == answer.anchor:

@@ -63,11 +63,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "make demo DEMO=local",
         "make test",
     ),
-    "fetches a package of another release; `make matrix` does, in CI too": (
-        "make haproxy VERSION=3.4",
-        "make serf VERSION=0.10.1",
-        'PATH="$PWD/.programs/haproxy-3.4/bin:$PATH" make test T=tests/contract',
-    ),
     "signs in on other machines; tests/scenarios/test_drain.py rolls with another command": (
         "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",

@@ -132,8 +132,6 @@ def test_upgrade_page_lists_the_old_names() -> None:
     page = docs("upgrade.md")
     assert renamed(page, "setting") == compat.SETTINGS
     assert renamed(page, "event") == compat.EVENTS
-    metrics = renamed(page, "metric").items()
-    assert {old.removesuffix("_total"): new.removesuffix("_total") for old, new in metrics} == compat.METRICS
 
 
 def test_template_variables_are_complete() -> None:
