@@ -3,18 +3,21 @@
 import http.client
 import socket
 import time
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 
 import pytest
 
 from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, parse_sessions
-from tests.support.balancer import Balancer, throughout
+from tests.support.balancer import HAPROXY_HOME, Balancer, throughout
 from tests.support.web_server import WebServer
 
 SERVICE = {"name": "nodes", "wait_for_server_s": 80, "max_waiting": 4}
 BRIEF = {"name": "brief", "match": {"role": "none"}, "hosts": ["brief.example"], "wait_for_server_s": 0.2}
+IN_WAIT = " fe=rosterd:h1:wait "
 
 
 @pytest.fixture
@@ -31,10 +34,10 @@ def clients(balancer):
         balancer.haproxy.stop()
 
 
-def send(balancer, method):
+def send(balancer, method, host="balancer"):
     connection = http.client.HTTPConnection(balancer.address, balancer.haproxy.port, timeout=90)
     try:
-        connection.request(method, "/", b"" if method == "POST" else None)
+        connection.request(method, "/", b"" if method == "POST" else None, {"Host": host})
         return connection.getresponse().status
     finally:
         connection.close()
@@ -68,9 +71,7 @@ def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(b
     worker = balancer.known_worker
     balancer.write_settings({"proxy": {"client_timeout_s": 77}})
     balancer.wait_other_worker(worker)
-    balancer.until(
-        lambda: balancer.haproxy.ask("show sess").count(" fe=nodes:wait ") == 4, "the new worker to have them"
-    )
+    balancer.until(lambda: balancer.haproxy.ask("show sess").count(IN_WAIT) == 4, "the new worker to have them")
     balancer.add_web()
     assert [each.result() for each in requests] == [200] * 4
 
@@ -81,7 +82,7 @@ def test_request_of_a_client_that_left_ends_and_is_never_delivered(balancer):
             client.sendall(b"POST /die HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(body))
             wait_until_waiting(balancer, 1)
             client.sendall(body)
-        balancer.until(lambda: " fe=nodes:wait " not in balancer.haproxy.ask("show sess"), "the request to end", 30)
+        balancer.until(lambda: IN_WAIT not in balancer.haproxy.ask("show sess"), "the request to end", 30)
     balancer.wait_served(balancer.add_web())
     assert balancer.get(path="/deaths")[1] == "0"
 
@@ -129,6 +130,24 @@ def test_request_that_waited_is_like_one_that_did_not(tmp_path, size):
         assert waited.result() == exchange()
 
 
+def test_requests_for_http2_servers_wait_in_bounded_number(tmp_path):
+    def first_bytes():
+        with server.accept()[0] as connection, suppress(ConnectionResetError):  # a check sends none
+            return connection.recv(14)
+
+    service = SERVICE | {"protocol": "h2", "max_waiting": 1, "check": {"type": "connect"}}
+    with Balancer(tmp_path, {"services": [service]}) as balancer, ThreadPoolExecutor() as pool:
+        balancer.start()
+        pool.submit(send, balancer, "POST")
+        balancer.until(lambda: "conn_cur=1" in balancer.haproxy.ask("show table rosterd:waiting"), "it to wait")
+        assert send(balancer, "POST") == 503
+        web = balancer.add_neighbour("web", {"role": "none"})
+        with socket.create_server((web.address, 0)) as server:
+            server.settimeout(60)
+            web.command("tags", "-set", "role=backend", "-set", f"port={server.getsockname()[1]}")
+            balancer.until(lambda: first_bytes() == b"PRI * HTTP/2.0", "the request")
+
+
 def test_request_waits_longer_than_a_client_may_be_silent(tmp_path):
     with Balancer(tmp_path, {"services": [SERVICE], "proxy": {"client_timeout_s": 0.2}}) as balancer:
         balancer.start()
@@ -162,7 +181,7 @@ def test_requests_wait_for_a_canary_that_has_all_traffic(tmp_path, waits):
         balancer.until(lambda: balancer.running_server(WAIT_SERVER, "next").weight, "the next outage to be awaited")
         web.server.kill()
         requests = [pool.submit(send, balancer, "POST") for _ in range(4)]
-        balancer.until(lambda: balancer.haproxy.ask("show sess").count(" fe=nodes:wait ") == 4, "them to wait")
+        balancer.until(lambda: balancer.haproxy.ask("show sess").count(IN_WAIT) == 4, "them to wait")
         with restarted(web):
             assert [each.result() for each in requests] == [200] * 4
 
@@ -192,6 +211,38 @@ def test_last_server_has_one_grace_period_in_each_outage(tmp_path):
         wait_until_waiting(balancer, 1)
         with restarted(web):
             assert request.result() == 200
+
+
+def test_declared_site_has_its_grace_period_and_needs_no_reload_where_haproxy_adds_backends(tmp_path):
+    shipped = tomllib.loads((HAPROXY_HOME / "rosterd.toml").read_text())
+    settings = {
+        "proxy": {key: shipped["proxy"][key] for key in ("last_server_grace_s", "unrouted", "trusted_proxies")},
+        "services": shipped["services"],
+        "declared": [{"hosts": ["*.apps.test"], "max_waiting": 2}],
+    }
+    with Balancer(tmp_path, settings) as balancer, ThreadPoolExecutor() as pool:
+        balancer.start()
+        worker, is_live = balancer.running().pid, version_of(balancer.running().version) >= BACKENDS_SINCE
+        other = balancer.add_web()
+        web = balancer.add_web(role="shop", hosts="shop.apps.test")
+        balancer.until(lambda: balancer.answering(3, "shop.apps.test") == {web.address}, "the site")
+        balancer.wait_converged()
+
+        web.server.kill()
+        requests = [pool.submit(send, balancer, "POST", "shop.apps.test") for _ in range(2)]
+        balancer.until(lambda: "conn_cur=2" in balancer.haproxy.ask("show table rosterd:waiting"), "them to wait")
+        assert send(balancer, "POST", "shop.apps.test") == 503
+        other.server.kill()
+        requests.append(pool.submit(send, balancer, "POST"))
+        wait_until_waiting(balancer, 1)
+        with restarted(web), restarted(other):
+            assert [each.result() for each in requests] == [200] * 3
+
+        web.agent.command("leave")
+        balancer.daemon.wait_event("service.vacated", service="shop")
+        assert balancer.daemon.command("forget", "shop").returncode == 0
+        balancer.until(lambda: "shop" not in balancer.running().backends, "the site to be removed")
+        assert (balancer.running().pid == worker) is is_live
 
 
 def test_backup_server_of_a_template_takes_over_without_a_grace_period(tmp_path):

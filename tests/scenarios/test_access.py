@@ -109,7 +109,7 @@ def test_rule_holds_on_a_connection_that_was_let_in_before(guarded):
 
 def test_rule_comes_before_the_wait_for_a_server(guarded, web):
     def waiting():
-        return int(re.search(r"(?m)^waits:wait,FRONTEND,,,(\d+)", guarded.haproxy.ask("show stat"))[1])
+        return int(re.search(r"(?m)^rosterd:h1:wait,FRONTEND,,,(\d+)", guarded.haproxy.ask("show stat"))[1])
 
     server = f"set server waits/{web.address}:{web.port} state"
     guarded.haproxy.ask(f"{server} maint")

@@ -143,10 +143,14 @@ class HostChange:
 
 @dataclass(frozen=True, slots=True)
 class AddBackend:
-    """Make the backend of a service from the `defaults` section `base`, without servers."""
+    """Make the backend of a service from the `defaults` section `base`, without members' servers.
+
+    `wait_server` is the address and the options of the server behind which its requests wait, if they do.
+    """
 
     service: str
     base: str
+    wait_server: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -156,9 +160,10 @@ class AddBackend:
 
 @dataclass(frozen=True, slots=True)
 class RemoveBackend:
-    """Remove the backend of a service, which has no servers any more."""
+    """Remove the backend of a service, which has no servers any more but its `wait_server`, as in `AddBackend`."""
 
     service: str
+    wait_server: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:

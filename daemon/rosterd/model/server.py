@@ -108,12 +108,13 @@ class BackendSections:
     """The backends that HAProxy can also make and remove at run time, and the `defaults` sections that only they use.
 
     `names` has the `defaults` section of each of these backends, `bases` the lines of those sections. `headings` are
-    the first lines of all these sections in the text.
+    the first lines of all these sections in the text. `wait_servers` are those of `AddBackend`.
     """
 
     names: Mapping[str, str] = field(default_factory=dict)
     bases: Mapping[str, Options] = field(default_factory=dict)
     headings: frozenset[str] = frozenset()
+    wait_servers: Mapping[str, Options] = field(default_factory=dict)
 
     def base_of(self, name: str) -> Options | None:
         """Return the lines of a backend's `defaults` section; None if other sections use it too."""

@@ -1,12 +1,13 @@
 -- HAProxy actions that hold a request while its backend has no usable server. The backend's backup server leads to them.
 --
---   lua.wait_for_server BACKEND MILLISECONDS   each request waits this long
---   lua.grace_period BACKEND MILLISECONDS      requests wait until the backend has been silent this long
+--   lua.wait GRACE_MILLISECONDS                the backend is txn.waits_for. Each request waits for txn.wait_ms; if that
+--                                              is 0, until the backend has been silent for the grace period
+--   lua.wait_for_server BACKEND MILLISECONDS   each request waits this long; for templates copied from 0.2.0
 --
 -- If txn.canary names a backend, a server of that one ends the wait too. txn.backend is then where the request goes on.
 -- txn.may_go is set only if it does. A request with txn.is_surplus does not wait.
 --
--- Both work as `tcp-request content`, while the request fits into a buffer, and as `http-request`.
+-- `lua.wait` works as `tcp-request content`, while the request fits into a buffer, and as `http-request`.
 
 local WAIT_SERVER = "rosterd:wait"
 local POLL_MS = 50
@@ -15,16 +16,23 @@ local RETRIED_WITHIN_MS = 6000
 
 local polls = {}
 local outages = {}
+local has_polled = false
 
 local function now_ms()
     local now = core.now()
     return now.sec * 1000 + now.usec // 1000
 end
 
+-- A backend can be removed at any time, and the map can name one that is not there yet.
+local NO_STATS = { act = 0, bck = 0 }
+
 local function poll(backend)
-    local stats = core.backends[backend]:get_stats()
+    local proxy = core.backends[backend]
+    local stats = proxy and proxy:get_stats() or NO_STATS
+    has_polled = true
     polls[backend] = {
         at = now_ms(),
+        is_gone = stats == NO_STATS,
         is_up = stats.act > 0,
         backups = stats.bck,
         responses = stats.hrsp_2xx, -- HAProxy makes the other kinds itself too, such as 400 when a client leaves
@@ -52,11 +60,16 @@ local function outage_of(backends)
     return outages[backends[1]]
 end
 
+local function wait_server(backend)
+    local proxy = core.backends[backend]
+    return proxy and proxy.servers[WAIT_SERVER]
+end
+
 -- With weight 0 the backup server gets no request, so HAProxy acts as it would without it.
 local function stop_holding(backends)
-    local server = core.backends[backends[1]].servers[WAIT_SERVER]
+    local server = wait_server(backends[1])
     if server then
-        outage_of(backends).server = server
+        outage_of(backends).has_stopped = true
         server:set_weight("0")
     end
 end
@@ -70,16 +83,25 @@ end
 
 local function end_outages()
     while true do
+        local had_polled = has_polled
+        has_polled = false
         core.msleep(RESTORE_MS)
+        -- Lua's garbage keeps a removed backend, whose name HAProxy then refuses to use again.
+        if had_polled and not has_polled and not next(outages) then
+            collectgarbage()
+        end
         -- HAProxy may run an action in the middle of a loop, which then must not have removed a key.
         local ended = {}
         for name, outage in pairs(outages) do
-            ended[name] = first_up(outage.backends, poll) and outage
+            if first_up(outage.backends, poll) or polls[name].is_gone then
+                ended[name] = outage
+            end
         end
         for name, outage in pairs(ended) do
             outages[name] = nil
-            if outage.server then
-                outage.server:set_weight("1")
+            local server = outage.has_stopped and wait_server(name)
+            if server then
+                server:set_weight("1")
             end
         end
     end
@@ -107,7 +129,7 @@ local function holding(on_outage)
         if found then
             return let_go(txn, found)
         end
-        if txn:get_var("txn.is_surplus") then
+        if txn:get_var("txn.is_surplus") or polls[backend].is_gone then
             return act.CONTINUE
         end
         txn:set_var("txn.waits_since", since or now_ms())
@@ -133,6 +155,18 @@ local grace_period = holding(function(txn, backends, limit_ms)
     end
 end)
 
+local function wait(txn, grace_ms)
+    local backend, wait_ms = txn:get_var("txn.waits_for"), txn:get_var("txn.wait_ms")
+    -- The name comes with the connection, and must not lead to a backend whose requests never wait.
+    if not (txn:get_var("txn.waits_since") or backend and wait_server(backend)) then
+        return act.CONTINUE
+    end
+    if wait_ms > 0 then
+        return wait_for_server(txn, backend, wait_ms)
+    end
+    return grace_period(txn, backend, grace_ms)
+end
+
 local function unparsed(action)
     return function(txn, ...)
         -- HAProxy allows no further wait here once the buffer is full or the client has left.
@@ -140,8 +174,7 @@ local function unparsed(action)
     end
 end
 
-for name, action in pairs({ wait_for_server = wait_for_server, grace_period = grace_period }) do
-    core.register_action(name, { "tcp-req" }, unparsed(action), 2)
-    core.register_action(name, { "http-req" }, action, 2)
-end
+core.register_action("wait", { "tcp-req" }, unparsed(wait), 1)
+core.register_action("wait", { "http-req" }, wait, 1)
+core.register_action("wait_for_server", { "http-req" }, wait_for_server, 2)
 core.register_task(end_outages)

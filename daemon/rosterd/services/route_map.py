@@ -1,6 +1,6 @@
 """The entries of the map in which HAProxy looks up the service of a request, and its rules. Pure.
 
-The fragments routing, rules and access of the template have the tables of the keys, beside the lines that read them.
+The template's fragments routing, rules, access and waiting have tables of the keys, beside the lines that read them.
 
 - Host names are looked up in lower case, so no client can reach a key with capitals by its Host header.
 - Keys that are matched by prefix begin with a slash, so that no other key is a prefix of what is looked up.
@@ -25,6 +25,10 @@ from rosterd_node.route_syntax import WILDCARD
 USES: Final = "USES."
 RULES: Final = ":RULES"
 MAINTENANCE: Final = ":MAINTENANCE"
+WAIT: Final = ":WAIT"
+
+_USUAL_WAIT: Final = "0/1000"
+"""What the template assumes for a service without the key `WAIT`."""
 
 NO_ROUTE: Final = "rosterd:no-route"
 """The backend of the shipped template that responds with 404."""
@@ -45,6 +49,9 @@ def entries_for(
         yield from _rules(services, routes)
     if MAINTENANCE in config:
         yield from _maintenance([each.name for each in services if each.maintenance or each.name in in_maintenance])
+    if WAIT in config:
+        limits = ((each.name, f"{round(each.wait_for_server_s * 1000)}/{each.max_waiting}") for each in services)
+        yield from ((name + WAIT, value) for name, value in limits if value != _USUAL_WAIT)
     if USES in config:
         yield from ((f"{USES}{feature}", "/") for feature in _features([route for route, _ in routes], services))
         yield from (entry for each in services for entry in _options(each))
@@ -73,6 +80,7 @@ _WORDS: Final = {
     "CANARY": ("{value} is the canary of {subject}", "{value} is no longer the canary of {subject}"),
     "RULES": ("{subject} has the rules {value}", "{subject} no longer has the rules {value}"),
     "MAINTENANCE": ("{subject} is in maintenance", "{subject} is no longer in maintenance"),
+    "WAIT": ("{subject} has the wait limits {value} (ms/requests)", "{subject} has the default wait limits"),
     "STRICT": ("{subject} refuses other spellings of its routes", "{subject} accepts other spellings of its routes"),
     "REDIRECT": ("{subject} redirects to {value}", "{subject} no longer redirects to {value}"),
     "TARGET": ("redirects to {subject} lead to {value}", "redirects to {subject} no longer lead to {value}"),

@@ -32,6 +32,7 @@ from rosterd.model import (
 )
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText, section_texts, template_numbers
+from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.worker import MARK
 
@@ -121,6 +122,7 @@ class ParsedSection:
     structure: str | None
     is_dynamic: bool
     digest: bytes
+    wait_server: Options
 
 
 class ConfigParser:
@@ -162,9 +164,12 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
     frame: list[FrameLine] = []
     options: dict[ServerKey, Options] = {}
     static: dict[ServerKey, int | None] = {}
+    wait_server: Options = ()
     digest = blake2b(digest_size=8)
     for line, proxy in section.lines():
         words, plain = line.words, " ".join(line.written)
+        if is_wait_listener(words):  # it comes and goes with a wait server, which is compared
+            continue
         digest.update(f"{plain}\n".encode("utf-8", "surrogateescape"))
         if members is not None and head.has_servers and len(words) > 2:
             if words[0] == "server" and words[1] in members:
@@ -172,6 +177,7 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
                 continue
             if words[0] == "server":
                 static[head.name, words[1]] = _id_of(words)
+                wait_server = wait_server or wait_server_at_run_time(words)
             elif words[0] == "server-template":
                 static.update(dict.fromkeys((head.name, name) for name in _expanded(words)))
         elif words[0] == "description" and head.keyword == "global" and len(words) > 1 and words[1].startswith(MARK):
@@ -179,7 +185,9 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
             continue
         frame.append(FrameLine(head.heading, sys.intern(plain)))
     is_dynamic = _is_dynamic(section.written, frame[1:])
-    return ParsedSection(head, tuple(frame), options, static, proxy, structure, is_dynamic, digest.digest())
+    return ParsedSection(
+        head, tuple(frame), options, static, proxy, structure, is_dynamic, digest.digest(), wait_server
+    )
 
 
 def server_options(defaults: Options, written: Sequence[str]) -> Options:
@@ -227,7 +235,8 @@ _OF_DYNAMIC_BACKEND = frozenset({"default-server", "load-server-state-from-file"
 
 def _is_dynamic(section: SectionText, lines: Iterable[FrameLine]) -> bool:
     is_plain = section.head.keyword == "backend" and bool(section.head.base) and section.depth <= 0
-    return is_plain and all(each.line.partition(" ")[0] in _OF_DYNAMIC_BACKEND for each in lines)
+    own = (each.line.split(" ") for each in lines)
+    return is_plain and all(words[0] in _OF_DYNAMIC_BACKEND or wait_server_at_run_time(words) for words in own)
 
 
 def dynamic_backends(sections: Iterable[ParsedSection]) -> BackendSections:
@@ -242,6 +251,7 @@ def dynamic_backends(sections: Iterable[ParsedSection]) -> BackendSections:
         names=names,
         bases={each.head.name: (each.head.base, *(line for _, line in each.frame[1:])) for each in bases},
         headings=frozenset(each.head.heading for each in (*dynamic, *bases)),
+        wait_servers={each.head.name: each.wait_server for each in dynamic if each.wait_server},
     )
 
 

@@ -34,6 +34,7 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
+from rosterd.model.running import WAIT_SERVER
 
 MAX_WORDS = 63
 """Words of one command: a command of 64 words crashes HAProxy 2.6.12."""
@@ -120,12 +121,23 @@ def _of_service(action: HostChange | AddBackend | RemoveBackend) -> Iterator[str
         case AddBackend():
             # The guid is that of the shipped template, by which a new worker finds the counters (`kept_counters`).
             yield _line("add", "backend", action.service, "from", action.base, "guid", action.service)
+            yield from _wait_server_addition(action)
             yield _line("publish", "backend", action.service)
         case RemoveBackend():
             yield _line("unpublish", "backend", action.service)
+            if action.wait_server:
+                yield _line("disable", "server", f"{action.service}/{WAIT_SERVER}")
+                yield _line("del", "server", f"{action.service}/{WAIT_SERVER}")
             yield _line("del", "backend", action.service)
             # One that is still in use stays. Unpublished, it would leave a service that comes back to the default one.
             yield _line("publish", "backend", action.service)
+            yield from _wait_server_addition(action)
+
+
+def _wait_server_addition(action: AddBackend | RemoveBackend) -> Iterator[str]:
+    if action.wait_server:
+        yield _line("add", "server", f"{action.service}/{WAIT_SERVER}", *action.wait_server)
+        yield _line("enable", "server", f"{action.service}/{WAIT_SERVER}")
 
 
 def _words(action: OneLine, label: str) -> tuple[str, ...]:

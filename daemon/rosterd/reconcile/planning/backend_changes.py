@@ -4,6 +4,7 @@ The config hash does not cover these backends, so they are compared with the par
 
 - A new backend needs a `defaults` section that the worker already has, with the same lines. Otherwise, in older
   versions, and when the options of a backend change, HAProxy is reloaded.
+- The server behind which requests wait comes and goes with its backend.
 - Host names are mapped to a service once one of its servers has passed its first check, or none is awaited.
 - A backend is removed like a server: first its host names go, then its servers finish their requests.
 """
@@ -18,6 +19,7 @@ from rosterd.model import (
     Action,
     AddBackend,
     Backend,
+    BackendSections,
     Desired,
     HostChange,
     Nothing,
@@ -30,6 +32,7 @@ from rosterd.model import (
     Runtime,
     SetWeight,
 )
+from rosterd.model.running import WAIT_SERVER, WAIT_SERVER_ID
 from rosterd.proxy.config_text.parser import section_names
 from rosterd.proxy.runtime_api.actions import is_word
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
@@ -58,15 +61,14 @@ def backend_changes(
         return BackendChanges()
     wanted, there = contents.backends, known.backends
     gone = leaving_services(desired, running, text)
-    if not gone and (wanted is there or (wanted.names == there.names and wanted.bases == there.bases)):
+    if not gone and (wanted is there or _are_alike(wanted, there)):
         return BackendChanges()
-    new = tuple(AddBackend(name, wanted.names[name]) for name in wanted.names if name not in there.names)
-    changed = [
-        name
-        for name in wanted.names
-        if name in there.names
-        and (wanted.names[name], wanted.base_of(name)) != (there.names[name], there.base_of(name))
-    ]
+    new = tuple(
+        AddBackend(name, base, wanted.wait_servers.get(name, ()))
+        for name, base in wanted.names.items()
+        if name not in there.names
+    )
+    changed = [name for name in wanted.names if name in there.names and _options(wanted, name) != _options(there, name)]
     reasons = [Reason(ReasonKind.STRUCTURE, f"service {name}: other options of its backend") for name in changed]
     if refused is None or version_of(running.version) < BACKENDS_SINCE:
         reasons += [Reason(ReasonKind.STRUCTURE, f"service {each.service} is new") for each in new]
@@ -74,6 +76,14 @@ def backend_changes(
     else:
         reasons += _obstacles(new, gone, desired, text, refused)
     return BackendChanges((), frozenset(), tuple(reasons)) if reasons else BackendChanges(new, gone)
+
+
+def _are_alike(one: BackendSections, other: BackendSections) -> bool:
+    return (one.names, one.bases, one.wait_servers) == (other.names, other.bases, other.wait_servers)
+
+
+def _options(backends: BackendSections, name: str) -> tuple[object, ...]:
+    return backends.names[name], backends.base_of(name), backends.wait_servers.get(name)
 
 
 def leaving_services(desired: Desired, running: Running, text: RunningConfig) -> frozenset[str]:
@@ -90,10 +100,12 @@ def leaving_services(desired: Desired, running: Running, text: RunningConfig) ->
 
 
 def with_leaving(desired: Desired, gone: frozenset[str]) -> Desired:
-    """Return the desired state with the services to remove, which have no servers there."""
-    if not gone:
+    """Return the desired state with the services to remove, which have no members' servers there."""
+    if not gone or desired.contents is None:
         return desired
-    return replace(desired, backends=(*desired.backends, *(Backend(name, ()) for name in sorted(gone))))
+    static = {**desired.contents.template_servers, **{(name, WAIT_SERVER): WAIT_SERVER_ID for name in gone}}
+    backends = (*desired.backends, *(Backend(name, ()) for name in sorted(gone)))
+    return replace(desired, backends=backends, contents=replace(desired.contents, template_servers=static))
 
 
 def with_backends(plan: Plan, changes: BackendChanges, running: Running, text: RunningConfig) -> Plan:
@@ -103,11 +115,16 @@ def with_backends(plan: Plan, changes: BackendChanges, running: Running, text: R
         return _without(plan, new | changes.gone)
     hosts = text.contents.hosts if text.contents else {}
     named = changes.gone.intersection(hosts.values()) if changes.gone else frozenset()
-    removed = tuple(RemoveBackend(name) for name in sorted(changes.gone - named) if not running.backends.get(name))
+    empty = (name for name in sorted(changes.gone - named) if running.backends.get(name, {}).keys() <= {WAIT_SERVER})
+    removed = tuple(_removal(name, text) for name in empty)
     if not (new or removed or named):
         return plan
     rest = Runtime((), ()) if isinstance(plan, Nothing) else _without(plan, named)
     return Runtime((*changes.new, *rest.actions, *removed), rest.waits)
+
+
+def _removal(name: str, text: RunningConfig) -> RemoveBackend:
+    return RemoveBackend(name, text.contents.backends.wait_servers.get(name, ()) if text.contents else ())
 
 
 def awaiting_traffic(plan: Plan, running: Running) -> frozenset[str]:
@@ -136,7 +153,7 @@ def _obstacles(
             yield Reason(ReasonKind.STRUCTURE, detail)
         elif not is_word(action.base):
             yield Reason(ReasonKind.STRUCTURE, f"service {action.service}: {action.base!r} cannot be part of a command")
-    actions: tuple[AddBackend | RemoveBackend, ...] = (*new, *map(RemoveBackend, sorted(gone)))
+    actions: tuple[AddBackend | RemoveBackend, ...] = (*new, *(_removal(name, text) for name in sorted(gone)))
     for each in actions:
         if each in refused:
             yield Reason(ReasonKind.COMMAND_REJECTED, f"service {each.service}: HAProxy refused: {refused[each]}")

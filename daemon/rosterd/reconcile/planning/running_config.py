@@ -72,13 +72,15 @@ class RunningConfig:
 
 def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: Desired) -> ParsedConfig:
     """Return the contents after backends came and went; the worker keeps the `defaults` sections that it has."""
-    names = dict(contents.backends.names)
+    names, wait_servers = dict(contents.backends.names), dict(contents.backends.wait_servers)
     for action in actions:
         if isinstance(action, AddBackend):
             names[action.service] = action.base
+            wait_servers |= {action.service: action.wait_server} if action.wait_server else {}
         elif isinstance(action, RemoveBackend):
             names.pop(action.service, None)
-    found = replace(contents, backends=replace(contents.backends, names=names))
+            wait_servers.pop(action.service, None)
+    found = replace(contents, backends=replace(contents.backends, names=names, wait_servers=wait_servers))
     if desired.contents and desired.contents.backends.names == names:
         return replace(found, frame=desired.contents.frame)  # so that later differences are only those to come
     return found

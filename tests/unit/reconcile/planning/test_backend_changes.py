@@ -44,6 +44,9 @@ defaults {{ service.balance }} from all
 {% endfor %}
 {% for service in services %}
 backend {{ service.name }} from {{ service.balance }}
+{% if service.wait_for_server_s %}
+    server rosterd:wait {{ proxy.wait_socket }}.{{ service.protocol }}.{{ service.name }} backup non-stick
+{% endif %}
 {% for server in service.servers %}
     server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} weight {{ server.weight }} check
 {% endfor %}
@@ -126,6 +129,16 @@ def test_service_without_servers_gets_its_hosts_at_once() -> None:
     of = blueprint(FIRST, SHOP)
     now = desired_of(of, (Backend("first", (WEB,)), Backend("shop", ())))
     assert next_plan(situation(of, blueprint(FIRST), desired=now)).plan == Runtime((ADDED, HOST), ())
+
+
+def test_wait_server_comes_with_its_backend_and_changes_only_by_a_reload() -> None:
+    waits = SHOP.model_copy(update={"wait_for_server_s": 1.0})
+    plan = next_plan(situation(blueprint(FIRST, waits), blueprint(FIRST))).plan
+    assert isinstance(plan, Runtime)
+    line = (f"{ProxySettings().wait_socket}.h1", "backup", "set-proxy-v2-tlv-fmt(0xE0)", "shop")
+    assert plan.actions[0] == AddBackend("shop", "roundrobin", line)
+    for other in (SHOP, waits.model_copy(update={"protocol": "h2"})):
+        assert isinstance(next_plan(situation(blueprint(FIRST, waits), blueprint(FIRST, other))).plan, Reload)
 
 
 def test_service_is_removed_after_its_hosts_and_its_servers() -> None:
