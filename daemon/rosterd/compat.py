@@ -141,6 +141,19 @@ def version_error(version: object, supported: int = 1) -> str:
 # --- settings and templates -------------------------------------------------------------------------------------
 
 
+def old_keys_in(content: Mapping[str, Any]) -> dict[str, str]:
+    """Return the old keys of parsed settings, each with its current name."""
+    return {old: new for old, new in SETTINGS.items() if any(_tables_with(old, content))}
+
+
+def _tables_with(key: str, content: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    section, name = key.split(".")
+    tables = content.get(section)
+    return (
+        each for each in (tables if isinstance(tables, list) else [tables]) if isinstance(each, dict) and name in each
+    )
+
+
 def rename_settings(content: dict[str, Any]) -> tuple[dict[str, str], list[str]]:
     """Rename the old keys of parsed settings in place.
 
@@ -149,10 +162,7 @@ def rename_settings(content: dict[str, Any]) -> tuple[dict[str, str], list[str]]
     found, conflicts = {}, []
     for old, new in SETTINGS.items():
         (section, old_key), (new_section, new_key) = old.split("."), new.split(".")
-        tables = content.get(section)
-        for table in tables if isinstance(tables, list) else [tables]:
-            if not isinstance(table, dict) or old_key not in table:
-                continue
+        for table in _tables_with(old, content):
             found[old], value = new, table.pop(old_key)
             target = table if new_section == section else content.setdefault(new_section, {})
             if isinstance(target, dict) and target.setdefault(new_key, value) != value:

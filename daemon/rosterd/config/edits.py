@@ -32,6 +32,7 @@ from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
+from rosterd.settings.schema import sharing_unchanged
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import stamp_of
@@ -200,7 +201,7 @@ class Edits:
             return None
         self._is_trying = True
         try:
-            read = await self._reader.run(self._read_all)
+            read = await self._reader.run(partial(self._read_all, self.rollout.newest.settings))
             return None if self._have_changed_again(read) else await self._try(read)
         finally:
             self._is_trying = False
@@ -260,12 +261,14 @@ class Edits:
         self._hangs = True
         return TemplateError(f"{', '.join(map(str, self._files))}: {error}")
 
-    def _read_all(self) -> _Read:
+    def _read_all(self, current: Settings) -> _Read:
         """Read all files and update the watched ones; this runs in a thread."""
         text, settings = self._sources.template_files(), self._read_settings()
         files = self._files_of(text)
         if isinstance(settings, Settings):
             files, settings = tuple(dict.fromkeys((*files, *rule_files(settings)))), with_rule_files_or_error(settings)
+        if isinstance(settings, Settings):
+            settings = sharing_unchanged(current, settings)
         self._follow(files)
         return _Read(text, settings, states_of_files(files), self._sources.old_names(text))
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from rosterd.config.template import Template
+from rosterd.model.memo import once_for_each
 from rosterd.services.keys import Duty, InTemplate, duties, honoured
 from rosterd.services.routes import default_service
-from rosterd.settings import Settings
+from rosterd.settings import ServiceSettings, Settings
 
 
 def ignored_settings(template: Template, settings: Settings, duty: Duty = Duty.SHOULD) -> Iterator[str]:
@@ -32,4 +33,9 @@ def _duties(settings: Settings) -> Iterator[tuple[str, InTemplate]]:
         if is_set:
             yield key, honoured(word)
     for service in settings.trial_services:
-        yield from duties(service)
+        yield from _duties_of(service)
+
+
+@once_for_each
+def _duties_of(service: ServiceSettings) -> list[tuple[str, InTemplate]]:
+    return list(duties(service))

@@ -44,12 +44,14 @@ def serve(parent: socket.socket) -> None:
     """Answer requests until the parent closes its end of the socket."""
     last = None
     caches: _Caches = defaultdict(dict)
+    kept = {}  # the last variables of each kind of request, so that `template_types.UNPACKED` still has their services
     while head := parent.recv(LENGTH.size, socket.MSG_WAITALL):
         pickled = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
         request = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
         if last and len(request) == 1:  # the last request again, with other changed servers
             request = (*last[:-1], Loops(last[-1].nonempty, *request))
         last = request if request[-1] else None
+        kept[len(request[1]), request[-1] is None] = request[1]
         kind, texts = _response(caches, *request)
         signal.setitimer(signal.ITIMER_PROF, 0)
         parent.sendall(kind + LENGTH.pack(len(texts)) + b"".join(LENGTH.pack(len(text)) + text for text in texts))

@@ -133,20 +133,11 @@ class ConfigRevision:
         return tried.with_services(ServiceTable.of(settings.services))
 
     def with_services(self, table: ServiceTable) -> ConfigRevision:
-        """Return the same revision with these services. What is known of an unchanged one is reused."""
+        """Return the same revision with these services."""
         if table is self.table:
             return self
-        known = {
-            given.name: (effective, view)
-            for given, effective, view in zip(
-                self.table.services, self.services, self.without_servers.services, strict=True
-            )
-            if table.by_name.get(given.name) is given
-        }
-        for new in (each for each in table.services if each.name not in known):
-            effective = effective_service(new, self.settings.proxy, table.services)
-            known[new.name] = effective, service_view(effective)
-        services, findings = tuple(known[name][0] for name in table.by_name), self.findings
+        proxy, findings = self.settings.proxy, self.findings
+        services = tuple(effective_service(each, proxy, table.services) for each in table.services)
         tried_as = {each.name: self._tried_as(each) for each in services}
         return replace(
             self,
@@ -154,7 +145,7 @@ class ConfigRevision:
             services=services,
             without_servers=replace(
                 self.without_servers,
-                services=related([known[name][1] for name in table.by_name]),
+                services=related(list(map(service_view, services))),
                 routes=routes(services),
                 wildcard_labels=wildcard_labels((*services, *self.settings.declared)),
             ),

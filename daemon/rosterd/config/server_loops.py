@@ -14,12 +14,12 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from types import CodeType
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
 
-from rosterd.config.service_loops import Rendering, Reusing
+from rosterd.config.service_loops import Rendering, Reusing, digest_of
 from rosterd.config.template import Template
 from rosterd.config.template_analysis import Trees, outer_loops, reads_position, state_in
 from rosterd.config.template_engine import place_of
@@ -39,7 +39,7 @@ def separated(
 ) -> Separated:
     """Return the frame, or the lines of `loops.changed`. `known` is the cache of a series of frames."""
     run, text, is_frame = _run_for(_Same(variables), loops.nonempty), "", loops.changed is None
-    run.begin(loops.changed, Rendering(run.variables, known if is_frame else None))
+    run.begin(loops.changed, Rendering(run.variables, known if is_frame else None, _frame_digest))
     try:
         text = run.rendering.text(template, max_text, _Separating)
     except (_Inseparable, TemplateError) as error:
@@ -77,8 +77,7 @@ class _Run:
 
     def __init__(self, variables: Variables, nonempty: Container[str]) -> None:
         services = (
-            changed(each, servers=_Servers(self, each.name, has_any=each.name in nonempty))
-            for each in variables.services
+            changed(each, servers=_Servers(self, each, has_any=each.name in nonempty)) for each in variables.services
         )
         self.variables = replace(variables, services=tuple(services))
         self.begin(None, Rendering(self.variables, None))
@@ -113,20 +112,21 @@ class _Run:
 class _Servers:
     """Stands in for `service.servers`. The sandbox hides its attributes from templates."""
 
-    def __init__(self, run: _Run, service: str, *, has_any: bool) -> None:
-        self._run, self._service, self._has_any = run, service, has_any
+    def __init__(self, run: _Run, service: ServiceView, *, has_any: bool) -> None:
+        self._run, self._service, self._has_any = run, service.name, has_any
+        self._digest = f"{digest_of(service)}{has_any:d}"  # the frame depends on nothing else of the servers
 
     def __bool__(self) -> bool:
         return self._has_any
-
-    def __reduce__(self) -> tuple[object, ...]:
-        """For the key of a cached iteration: the frame depends on nothing else of the servers."""
-        return bool, (self._has_any,)
 
     def _refuse(self, *_: object) -> NoReturn:
         self._run.refuse("service.servers is used by a filter, an index, or a loop that reads `loop`")
 
     __iter__ = __len__ = __getitem__ = __contains__ = __getattr__ = __eq__ = __hash__ = __repr__ = _refuse
+
+
+def _frame_digest(service: ServiceView) -> str:
+    return cast("_Servers", service.servers)._digest  # noqa: SLF001
 
 
 def _each(value: object) -> object:

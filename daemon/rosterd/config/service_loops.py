@@ -12,41 +12,51 @@ from contextvars import ContextVar
 from dataclasses import fields
 from functools import partial
 from hashlib import blake2b
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from jinja2 import nodes, pass_context
 
 from rosterd.config.template import Template
 from rosterd.config.template_analysis import Dependencies, Trees, outer_loops, state_in
-from rosterd.config.template_engine import Sandbox, generated, rendered
-from rosterd.config.template_types import ServiceView, Variables, pickled
+from rosterd.config.template_engine import Sandbox, compiled, generated, rendered
+from rosterd.config.template_types import UNPACKED, ServiceView, Variables, packed, pickled
+from rosterd.model.memo import once_for_each
 
 _VARIABLES: Final = frozenset(each.name for each in fields(Variables))
 _OF_ALL_SERVICES: Final = frozenset({"services", "routes", "structure"})
 """Variables that change with any service."""
 
 
+@once_for_each
+def digest_of(service: ServiceView) -> str:
+    return _digest(packed(service))
+
+
 class Rendering:
     """One run of a template. Jinja yields each piece before it goes on, so a loop knows which pieces are its own."""
 
-    def __init__(self, variables: Variables, known: dict[str, str] | None) -> None:
+    def __init__(
+        self, variables: Variables, known: dict[str, str] | None, digest: Callable[[ServiceView], str] = digest_of
+    ) -> None:
         """`known` is the output of each iteration in the last run, by its key; with None, nothing is cached."""
         self.pieces: list[str] = []
         self.key = ""
         """The key of the current iteration; empty outside of one that is cached."""
         self._variables, self._known = variables, known
         self._found: dict[str, str] = {}
-        self._digests: dict[int, str] = {}
-        """That of each service, by its identity: several loops need it."""
+        self._digest = digest
 
     def text(self, template: Template, max_text: int, kind: type[Reusing]) -> str:
         """Run the template, and leave the iterations of this run in `known`. Raises `TemplateError`."""
-        token = _RENDERING.set(self)
+        token, keeps_state = _RENDERING.set(self), True
         try:
             for piece in generated(template, self._variables, max_text, kind):
                 self.pieces.append(piece)
+            keeps_state = cast("Reusing", compiled(template, kind).environment).keeps_state
         finally:
             _RENDERING.reset(token)
+            if keeps_state:
+                UNPACKED.clear()  # it may have changed a service, which no later request must see
         if self._known is not None:
             self._known.clear()
             self._known.update(self._found)
@@ -60,14 +70,12 @@ class Rendering:
     def _missing(
         self, items: Iterable[object], loop: str, reads: Iterable[str], known: Mapping[str, str]
     ) -> Iterator[object]:
-        basis = _digest((loop, [getattr(self._variables, name) for name in reads]))
+        basis = _digest(pickled((loop, [getattr(self._variables, name) for name in reads])))
         for item in items:
             if type(item) is not ServiceView:
                 yield item
                 continue
-            if id(item) not in self._digests:
-                self._digests[id(item)] = _digest(item)
-            key = basis + self._digests[id(item)]
+            key = basis + self._digest(item)
             if (text := known.get(key)) is None:
                 self.key, begin = key, len(self.pieces)
                 yield item
@@ -77,9 +85,9 @@ class Rendering:
             self._found[key] = text
 
 
-def _digest(value: object) -> str:
-    """Unlike `==`, this tells 1 from 1.0 and one order of a mapping from another, as a template does."""
-    return blake2b(pickled(value), digest_size=16).hexdigest()
+def _digest(data: bytes) -> str:
+    """Unlike `==`, a pickle tells 1 from 1.0 and one order of a mapping from another, as a template does."""
+    return blake2b(data, digest_size=16).hexdigest()
 
 
 _RENDERING: ContextVar[Rendering] = ContextVar("rendering")
@@ -95,9 +103,10 @@ class Reusing(Sandbox):
     """Compiles a template so that each loop whose iterations can be cached passes through `Rendering.uncached`."""
 
     def prepare(self, trees: Trees) -> None:
-        if any(any(state_in(tree)) for tree in trees.values()):
+        self.keeps_state = any(any(state_in(tree)) for tree in trees.values())
+        if self.keeps_state:
             return
-        dependencies, template = Dependencies(trees), _digest(repr(trees))
+        dependencies, template = Dependencies(trees), _digest(pickled(repr(trees)))
         for number, loop in enumerate(list(outer_loops(trees))):
             reads = dependencies.of_iteration(loop) & _VARIABLES
             if reads.isdisjoint(_OF_ALL_SERVICES):

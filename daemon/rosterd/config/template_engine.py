@@ -61,6 +61,12 @@ class Sandbox(SandboxedEnvironment):
                 pass
         return super().getattr(obj, attribute)
 
+    def getitem(self, obj: Any, argument: Any) -> Any:  # noqa: ANN401  Jinja's signature
+        """Filters such as `selectattr` come this way, for each service."""
+        if type(obj) is ServiceView and type(argument) is str:
+            return self.getattr(obj, argument)
+        return super().getitem(obj, argument)
+
     def prepare(self, trees: Mapping[str, nodes.Template]) -> None:
         """Let a subclass change the syntax trees of all files before they are compiled."""
 

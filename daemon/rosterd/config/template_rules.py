@@ -26,6 +26,7 @@ from typing import NamedTuple
 from rosterd.config.template import Template
 from rosterd.config.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
+from rosterd.model.memo import once_for_each
 from rosterd.paths import ACME_MAP
 from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
@@ -98,7 +99,12 @@ class _Text:
 
 def rule_samples(services: Iterable[ServiceSettings]) -> tuple[Backend, ...]:
     """Return the sample servers of each service, with which the text for the rules is rendered."""
-    return tuple(Backend(each.name, tuple(_samples(each.name))) for each in services)
+    return tuple(map(_with_samples, services))
+
+
+@once_for_each
+def _with_samples(service: ServiceSettings) -> Backend:
+    return Backend(service.name, tuple(_samples(service.name)))
 
 
 def broken_rules(

@@ -9,11 +9,14 @@ import io
 import pickle
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from hashlib import blake2b
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, TypeAlias
+from weakref import WeakValueDictionary
 
 from rosterd.model import Balancer, Server
+from rosterd.model.memo import once_for_each
 
 _FIELDS: Final = tuple(map(attrgetter, ("name", "id", "port", "weight", "state", "tags")))
 
@@ -67,25 +70,40 @@ Columns: TypeAlias = tuple[list[Any], ...]
 
 
 def _columns_of(servers: Sequence[Server]) -> Columns:
-    """Return the values of servers as columns, which are pickled fast."""
+    """Return the values of servers as columns, which are pickled in a tenth of the usual time."""
     addresses = [each.address for each in servers]
     return (*(list(map(field, servers)) for field in _FIELDS), list(map(type, addresses)), list(map(int, addresses)))
 
 
-def _with_columns(service: ServiceView, *columns: Sequence[Any]) -> ServiceView:
-    """Return a service with the servers that these columns have."""
+def _servers_of(columns: Columns) -> tuple[Server, ...]:
     names, ids, ports, weights, states, tags, kinds, numbers = columns
     addresses = (kind(number) for kind, number in zip(kinds, numbers, strict=True))
-    return changed(service, servers=tuple(map(Server, names, ids, addresses, ports, weights, states, tags)))
+    return tuple(map(Server, names, ids, addresses, ports, weights, states, tags))
+
+
+def packed(service: ServiceView) -> bytes:
+    return pickle.dumps(({**vars(service), "servers": ()}, _columns_of(service.servers)), pickle.HIGHEST_PROTOCOL)
+
+
+_packed_once = once_for_each(packed)
+
+UNPACKED: Final = WeakValueDictionary[bytes, ServiceView]()
+"""The services that the rendering process still has, by digest: one that it is sent again is the same object."""
+
+
+def _unpacked(data: bytes) -> ServiceView:
+    digest = blake2b(data, digest_size=16).digest()
+    if (service := UNPACKED.get(digest)) is None:
+        values, columns = pickle.loads(data)  # noqa: S301  the bytes come from the parent
+        service = UNPACKED[digest] = ServiceView(**{**values, "servers": _servers_of(columns)})
+    return service
 
 
 class _Pickler(pickle.Pickler):
-    """Pickles servers, of which there are many, by columns: in a tenth of the usual time."""
+    """Pickles each service on its own, so that an unchanged one costs neither side more than a copy of its bytes."""
 
     def reducer_override(self, value: object) -> Any:  # noqa: ANN401  Python's signature
-        if type(value) is ServiceView and type(value.servers) is tuple and value.servers:
-            return _with_columns, (changed(value, servers=()), *_columns_of(value.servers))
-        return NotImplemented
+        return (_unpacked, (_packed_once(value),)) if type(value) is ServiceView else NotImplemented
 
 
 def pickled(value: object) -> bytes:

@@ -28,6 +28,7 @@ from rosterd.config.template_types import (
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
+from rosterd.model.memo import once_for_each
 from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
@@ -53,16 +54,19 @@ def wildcard_labels(services: Iterable[ServiceSettings]) -> tuple[int, ...]:
 
 def routes(services: Iterable[ServiceSettings]) -> tuple[Route, ...]:
     """Return the routes by host name alone, in the order in which to test them: full names, then longer wildcards."""
-    exact: list[Route] = []
-    suffixes: list[Route] = []
-    for service in services:
-        whole = {route.host for route in routes_of(service) if not route.path}
-        hosts = [host for host in service.hosts if host.lower() in whole]
-        if names := tuple(host for host in hosts if not host.startswith(WILDCARD)):
-            exact.append(Route(service.name, names, is_suffix=False))
-        ends = [host.removeprefix("*") for host in hosts if host.startswith(WILDCARD)]
-        suffixes += [Route(service.name, (end,), is_suffix=True) for end in ends]
-    return (*exact, *sorted(suffixes, key=lambda route: -len(route.hosts[0])))
+    found = [route for service in services for route in _host_routes(service)]
+    suffixes = sorted((each for each in found if each.is_suffix), key=lambda route: -len(route.hosts[0]))
+    return (*(each for each in found if not each.is_suffix), *suffixes)
+
+
+@once_for_each
+def _host_routes(service: ServiceSettings) -> Sequence[Route]:
+    whole = {route.host for route in routes_of(service) if not route.path}
+    hosts = [host for host in service.hosts if host.lower() in whole]
+    names = tuple(host for host in hosts if not host.startswith(WILDCARD))
+    ends = (host.removeprefix("*") for host in hosts if host.startswith(WILDCARD))
+    suffixes = [Route(service.name, (end,), is_suffix=True) for end in ends]
+    return [Route(service.name, names, is_suffix=False), *suffixes] if names else suffixes
 
 
 SAMPLES = (
@@ -121,7 +125,22 @@ def trial_variables(
     services = tuple(services)
     empty = variables(PROBE, proxy, services, (), tls=tls)
     beside = replace(empty, balancer=SAMPLE_BALANCERS.this, balancers=SAMPLE_BALANCERS.others)
-    return empty, with_servers(beside, in_each_service(services, SAMPLES)), with_servers(beside, judged)
+    samples = {each.service: each.servers for each in judged}
+    return (
+        empty,
+        replace(beside, services=tuple(_sampled(each) for each in empty.services)),
+        replace(beside, services=tuple(_judged(each, samples.get(each.name, ())) for each in empty.services)),
+    )
+
+
+@once_for_each
+def _sampled(service: ServiceView) -> ServiceView:
+    return _serving(service, SAMPLES)
+
+
+@once_for_each
+def _judged(service: ServiceView, servers: tuple[Server, ...]) -> ServiceView:
+    return _serving(service, servers)
 
 
 def structure_digest(template: Template, trial: Trial) -> str:
@@ -216,16 +235,24 @@ def _tls_view(tls: TlsSettings, proxy: ProxySettings) -> TlsView:
 
 
 def _with_servers(service: ServiceView, backend: Backend) -> ServiceView:
-    factor, servers = backend.check_interval_factor, backend.servers
+    if backend.check_interval_factor != 1:
+        service = _paced(service, backend.check_interval_factor)
+    return _serving(service, backend.servers) if backend.servers or service.servers else service
+
+
+def _serving(service: ServiceView, servers: tuple[Server, ...]) -> ServiceView:
     if service.tags:  # a sample has none, nor has a server that HAProxy ran before its member was seen
         empty = dict.fromkeys(service.tags, "")
         servers = tuple(replace(server, tags={**empty, **server.tags}) for server in servers)
-    if factor == 1:
-        return changed(service, servers=servers) if servers or service.servers else service
+    return changed(service, servers=servers)
+
+
+@once_for_each
+def _paced(service: ServiceView, factor: int) -> ServiceView:
     check = CheckView(**vars(service.check))
     check.interval_s *= factor
     check.down_interval_s *= factor
-    return changed(service, servers=servers, check=check)
+    return changed(service, check=check)
 
 
 def _defaults_name(service: ServiceSettings) -> str:
@@ -254,6 +281,7 @@ def static_ids(endpoints: Iterable[str]) -> dict[str, int]:
     return ids
 
 
+@once_for_each
 def service_view(service: ServiceSettings) -> ServiceView:
     """Return a service with effective values as a template sees it, without servers."""
     keys = {key: getattr(service, key) for key in template_keys(ServiceSettings)}

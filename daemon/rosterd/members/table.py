@@ -360,6 +360,8 @@ class Matching(Generic[S]):
     def services_of(self, tags: Mapping[str, str]) -> tuple[S, ...]:
         """Return the services in which a member with these tags serves, in their order."""
         by_tag = self._by_tag
+        if by_tag.keys().isdisjoint(tags.items()):
+            return ()
         found = [each for tag in tags.items() if tag in by_tag for each in by_tag[tag] if each[1].matches(tags)]
         if len(found) > 1:
             found.sort(key=itemgetter(0))

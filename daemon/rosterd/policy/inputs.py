@@ -78,7 +78,7 @@ class EndpointHistory:
 
 def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[Place, Server | None]]:
     """Yield the endpoints that changed servers had, with None, and then those that they have now."""
-    for service in before.keys() | lines.keys():
+    for service in changed_keys(before, lines):
         old, new = before.get(service, {}), lines.get(service, {})
         changed = changed_keys(old, new)
         for servers in old, new:

@@ -17,6 +17,7 @@ from rosterd.members.table import Table
 from rosterd.members.validation import TagRules, parse_member
 from rosterd.model import AdminState, Entry, MemberRecord, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
+from rosterd.model.memo import once_for_each
 from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBackend
 from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
@@ -180,12 +181,17 @@ _LATER_POLICY = ("stable_addresses",)
 def json_of(settings: Settings, table: ServiceTable | None = None) -> Mapping[str, Json]:
     """Return the settings that decide which members serve, as JSON, with the services of `table` if there is one."""
     table = table or ServiceTable.of(settings.services)
-    # A value that was not given may be refused when it is: the check of an HTTP service has no `send`.
-    services = [service.model_dump(mode="json", exclude_unset=True) for service in table.services]
+    services = list(map(_service, table.services))
     unused = {key for key in _LATER_POLICY if getattr(settings.policy, key) == PolicySettings.model_fields[key].default}
     found = {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
     declared = [service.name for service in table.services if service.source == "declared"]
     return {**found, "declared": declared} if declared else found
+
+
+@once_for_each
+def _service(service: ServiceSettings) -> Json:
+    # A value that was not given may be refused when it is: the check of an HTTP service has no `send`.
+    return service.model_dump(mode="json", exclude_unset=True)
 
 
 _ENCODERS: Mapping[str, Callable[[Any], Json]] = {

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple, TypeAlias
 
+from rosterd.model.memo import once_for_each
 from rosterd.services.spec import ServiceSettings
 from rosterd_node.route_syntax import DOT_SEGMENT, WILDCARD
 
@@ -33,7 +34,8 @@ Fences: TypeAlias = Mapping[Route, str | None]
 """Routes that keep requests from a less specific route, each with the service that gets them instead; None is 404."""
 
 
-def routes_of(service: ServiceSettings) -> list[Route]:
+@once_for_each
+def routes_of(service: ServiceSettings) -> Sequence[Route]:
     """Return each host of a service with each of its paths. TCP services and canaries have no routes."""
     if service.mode != "http" or service.canary_of:
         return []

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 from pydantic import AfterValidator, Field, PlainSerializer, PlainValidator, ValidationInfo, WithJsonSchema
 
+from rosterd.model.memo import once_for_each
 from rosterd.model.watched_file import WatchedFile
 from rosterd.services.keys import HONOURED, REQUIRED, RULE, SINGULAR, honoured, marked
 from rosterd.values import HostName, Networks
@@ -184,6 +185,7 @@ MaintenanceFile = Annotated[
 ]
 
 
+@once_for_each
 def rule_set(service: BaseModel) -> str | None:
     """Return the name that services with equal rules share; None without any. No service can have this name."""
     rules = {key: value for key in sorted(marked(type(service), RULE)) if (value := getattr(service, key))}

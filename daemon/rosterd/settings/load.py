@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
-from functools import reduce
+from functools import lru_cache, reduce
 from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, get_args, get_origin
@@ -317,8 +317,8 @@ def load(path: Path | None, overrides: Overrides | None = None) -> Settings:
 def old_names(path: Path | None) -> list[compat.OldName]:
     """Return the old keys in a file and in the environment; none if `load` cannot read them."""
     try:
-        in_files = {file: compat.rename_settings(dict(each))[0] for file, each in _files(path).items()}
-        in_variables, _ = compat.rename_settings(from_variables(os.environ))
+        in_files = {file: compat.old_keys_in(each) for file, each in _files(path).items()}
+        in_variables = compat.old_keys_in(from_variables(os.environ))
     except SettingsError:
         return []
     found = [compat.OldName(old, new, str(file)) for file, names in in_files.items() for old, new in names.items()]
@@ -370,7 +370,7 @@ def _read_toml(path: Path) -> dict[str, Any]:
         text = read_text(path, MAX_SETTINGS_BYTES)
         if not text.strip():
             raise SettingsError((f"{path}: is empty; for a default of every key, write a comment into it",))
-        content = parse_toml(text)
+        content = dict(_parsed(text))
     except OSError as error:
         raise SettingsError((f"{path}: cannot be read: {error.strerror}",)) from error
     except UnicodeDecodeError as error:
@@ -380,6 +380,11 @@ def _read_toml(path: Path) -> dict[str, Any]:
     if problem := compat.version_error(content.pop("version", None)):
         raise SettingsError((f"{path}: {problem}",))
     return content
+
+
+@lru_cache(maxsize=4)  # an edit reads each file twice, and a thousand services take 0.1 s
+def _parsed(text: str) -> Mapping[str, Any]:
+    return parse_toml(text)
 
 
 def _unknown_variables() -> Iterator[str]:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Annotated, Final, Self
+from typing import Annotated, Final, Self, TypeVar
 
 from pydantic import BaseModel, Field, PrivateAttr, WrapValidator, model_validator
 
 from rosterd.model import Endpoint
+from rosterd.model.memo import once_for_each
 from rosterd.services.blocks import Blocks, DeclaredService
 from rosterd.services.canaries import InheritsTlsNames, with_main_host
 from rosterd.services.routes import route_problems
@@ -33,6 +34,8 @@ from rosterd.settings.sections import (
     TlsSettings,
 )
 from rosterd.values import FewServices, Section, bind_endpoints
+
+S = TypeVar("S", bound=Section)
 
 
 class Settings(Section):
@@ -168,11 +171,15 @@ def effective_service(
     service: ServiceSettings, proxy: ProxySettings, services: Iterable[ServiceSettings] = ()
 ) -> ServiceSettings:
     """Return the service with a value for each key that it inherits or derives, a canary from one of `services`."""
+    return _effective(with_main_host(service, services), proxy, service.hosts)
+
+
+@once_for_each
+def _effective(service: ServiceSettings, proxy: ProxySettings, own_hosts: tuple[str, ...]) -> ServiceSettings:
     retry_on = "none" if service.mode == "tcp" else service.retry_on or proxy.retry_on
     inherited = effective_retries(proxy, retry_on, RETRIES_BEFORE_WAIT if service.wait_for_server_s else REPLAYS)
     retries = inherited if service.retries is None else service.retries
-    as_main = with_main_host(service, services)
-    values = {"check": effective_check(as_main, proxy.server_timeout_s), "compress": as_main.compress}
+    values = {"check": effective_check(service, proxy.server_timeout_s), "hosts": own_hosts}
     return service.model_copy(update={"retry_on": retry_on, "retries": retries, **values})
 
 
@@ -249,6 +256,27 @@ def changed_keys(old: Settings, new: Settings) -> tuple[str, ...]:
             continue
         keys += [f"{section}.{key}" for key in type(before).model_fields if getattr(before, key) != getattr(after, key)]
     return tuple(keys)
+
+
+def sharing_unchanged(old: Settings, new: Settings) -> Settings:
+    """Return the new settings with the old objects of unchanged services: what is derived from those is known."""
+    known = {service.name: service for service in old.services}
+    services = tuple(_old_if_same(known.get(each.name), each) for each in new.services)
+    shared = new.model_copy()
+    vars(shared).update(services=services, proxy=_old_if_same(old.proxy, new.proxy))  # they do not count as given
+    return shared
+
+
+def _old_if_same(old: S | None, new: S) -> S:
+    """`==` overlooks the order of a table, and whether a key was given with its default."""
+    if old is not None and old == new and _as_given(old) == _as_given(new):
+        return old
+    return new
+
+
+@once_for_each
+def _as_given(section: Section) -> str:
+    return section.model_dump_json(exclude_unset=True)
 
 
 def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:

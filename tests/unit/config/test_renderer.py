@@ -148,3 +148,10 @@ async def test_edit_of_the_settings_alone_starts_no_process(monkeypatch: pytest.
         assert await combine_edit(renderer, rollout, Settings(), template) == rollout.newest
         with pytest.raises(TemplateError, match="cannot be rendered"):
             await combine_edit(renderer, rollout, Settings(), Template("t.j2", f"{MARK}maxconn 1\n"))
+
+
+async def test_service_that_a_template_has_changed_is_whole_in_the_next_request(renderer):
+    """The process keeps the services that it has received."""
+    given = [variables("s", ProxySettings(), [ServiceSettings(name="shop", request_headers={"App": "shop"})], ())]
+    template = Template("t.j2", "{{ services[0].request_headers.popitem()[1] }}")
+    assert [await renderer.texts(template, given) for _ in range(2)] == [("shop",), ("shop",)]

@@ -12,6 +12,7 @@ from rosterd.settings import (
     load,
     needs_restart,
 )
+from rosterd.settings.schema import sharing_unchanged
 from tests.support.settings_files import Write
 
 
@@ -65,3 +66,14 @@ class TestChanges:
     def test_edit_without_keys_that_need_a_restart_applies_as_it_is(self) -> None:
         """Nothing is left out of it."""
         assert keep_what_needs_restart(Settings(), Settings()) == Settings()
+
+
+def test_edit_shares_only_the_services_that_are_written_alike():
+    def settings_with(*keys):
+        return Settings(services=[{"name": f"s{n}", "hosts": [f"s{n}.test"], **each} for n, each in enumerate(keys)])
+
+    old = settings_with({}, {"match": {"a": "1", "b": "2"}}, {"check": {}}, {"port": 80})
+    new = settings_with({}, {"match": {"b": "2", "a": "1"}}, {"check": {"method": "GET"}}, {"port": 81}, {})
+    shared = sharing_unchanged(old, new)
+    assert (shared, shared.model_fields_set) == (new, new.model_fields_set)
+    assert [one is other for one, other in zip(old.services, shared.services, strict=False)] == [True] + [False] * 3

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
 from itertools import chain, pairwise
+from operator import itemgetter
 from typing import NamedTuple
 
 from rosterd.model import (
@@ -30,6 +31,7 @@ from rosterd.model import (
     ProxyOptions,
     ServerKey,
 )
+from rosterd.model.layered import between_common_ends
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText, section_texts, template_numbers
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
@@ -268,7 +270,7 @@ def _used_defaults(sections: Iterable[ConfigSection]) -> Iterator[str]:
 
 
 def section_names(contents: ParsedConfig) -> frozenset[str]:
-    return frozenset(each.split()[1] for each in {section for section, _ in contents.frame} if " " in each)
+    return frozenset(each.split()[1] for each in set(map(itemgetter(0), contents.frame)) if " " in each)
 
 
 def frame_digest(contents: ParsedConfig) -> str:
@@ -288,6 +290,8 @@ def frame_changes(old: ParsedConfig, new: ParsedConfig) -> tuple[LineChange, ...
 
 @lru_cache(maxsize=1)  # each pass asks again while a reload waits
 def _changes(old: tuple[FrameLine, ...], new: tuple[FrameLine, ...]) -> tuple[LineChange, ...]:
+    old_part, new_part = between_common_ends(old, new)
+    old, new = old[old_part], new[new_part]
     if old == new:
         return ()
     before, after = Counter(old), Counter(new)

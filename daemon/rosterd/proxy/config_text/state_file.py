@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address
 from itertools import chain, groupby, pairwise
@@ -60,8 +60,14 @@ class CheckedServer:
     is_out: bool = False
     kept_host: str = ""
     """Its host name, if a reload hands over the address."""
+    location: tuple[Address, int] | None = field(init=False, compare=False)
+    """Address and port; None if they cannot be compared, as those of a host name."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "location", _location(self.endpoint))
 
 
+@lru_cache(maxsize=1)  # a reload asks three times
 def checked_servers(text: str) -> Mapping[ServerKey, CheckedServer]:
     """Return all servers with a check of their own, static ones and those of `server-template` lines included."""
     sections = (each for _, each in sections_of(text) if each.written.head.has_servers)
@@ -149,16 +155,14 @@ def _keeps_serving(server: RunningServer, wanted: CheckedServer | None) -> bool:
 
 
 def _is_new(running: RunningServer | None, wanted: CheckedServer) -> bool:
-    return wanted.starts_up and (_location(wanted.endpoint) is not None if running is None else _moves(running, wanted))
+    return wanted.starts_up and (wanted.location is not None if running is None else _moves(running, wanted))
 
 
 def _moves(running: RunningServer, wanted: CheckedServer) -> bool:
-    location = _location(wanted.endpoint)
-    return location is not None and location != (running.address, running.port)
+    return wanted.location is not None and wanted.location != (running.address, running.port)
 
 
 def _location(endpoint: str) -> tuple[Address, int] | None:
-    """Return address and port of an endpoint; None if they cannot be compared, as those of a host name."""
     host, _, port = endpoint.rpartition(":")
     try:
         return read_address(host.strip("[]")), int(port)
@@ -333,13 +337,13 @@ def with_server_state(text: str, path: str) -> str:
         f"    {_FILE} {_quoted(path)}\n"
     )
     text = _GLOBAL.sub(lambda heading: heading[0] + lines, text, count=1)
-    return _BACKEND.sub(lambda heading: f"{heading[0]}\n    {_LOAD} global", f"\n{text}")[1:]
+    return _BACKEND.sub(rf"\g<0>\n    {_LOAD} global", f"\n{text}")[1:]
 
 
 def reads_server_state(text: str, path: str) -> bool:
     """True if HAProxy reads the state file at `path` when it starts from this text."""
-    wanted = (f"{_FILE} {path}", f"{_FILE} {_quoted(path)}")
-    return any(line.strip() in wanted for line in text.split("\n"))
+    wanted = "|".join(map(re.escape, (path, _quoted(path))))
+    return bool(re.search(rf"(?m)^\s*{_FILE} (?:{wanted})\s*$", text))
 
 
 def _quoted(path: str) -> str:
