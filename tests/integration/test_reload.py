@@ -128,6 +128,20 @@ async def test_valid_text_is_installed_and_served(
     assert has_no_candidate(haproxy)
 
 
+@pytest.mark.parametrize(("later_s", "checks"), [(0.1, 1), (1.0, 2)])
+async def test_text_that_was_just_written_is_not_checked_again(haproxy, file, tmp_path, later_s, checks):
+    calls, binary, now = tmp_path / "calls", tmp_path / "counting", [0.0]
+    binary.write_text(f'#!/bin/sh\necho >>{calls}\nexec {BINARY} "$@"\n', encoding="utf-8")
+    binary.chmod(0o755)
+    installer = Installer(file, Checker(str(binary), WITHIN_S), applier_master(haproxy), lambda: now[0])
+    text = haproxy.text("second", f"{PAGE} second")
+    await installer.follow(text)
+    now[0] += later_s
+    await installer.reload(text, 99)
+    await serves(haproxy, "second")
+    assert len(calls.read_text(encoding="utf-8")) == checks
+
+
 async def test_text_that_haproxy_refuses_is_not_installed(
     haproxy: HAProxyProcess, file: ConfigFile, installer: Installer
 ) -> None:

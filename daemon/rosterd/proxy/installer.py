@@ -30,6 +30,9 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
+CHECK_HOLDS_S = 0.5
+"""A check also reads the files that the configuration names, so it holds only for a moment."""
+
 
 class ChecksConfig(Protocol):
     """Validates a file before it is installed."""
@@ -87,6 +90,8 @@ class Installer:
         self._clock = clock
         self._reader = FileReader()
         self._rejecting = asyncio.Lock()
+        self._written: tuple[str, Followed, float] | None = None
+        """The last text that was written, and when its check ended."""
 
     async def reload(self, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Make HAProxy run `text`, and return the proof. `ends_oldest` makes room among the old workers.
@@ -136,7 +141,7 @@ class Installer:
     async def _reload(self, text: str, processes: Processes) -> Applied:
         before = self.file.read()
         await self._check_start(text, processes.version)
-        followed = await self.follow(text)
+        followed = self._just_followed(text) or await self.follow(text)
         tail = self.master.stderr_tail()
         started = self._clock()
         try:
@@ -209,7 +214,15 @@ class Installer:
             warnings, check_s = await self._check(candidate)
             started = self._clock()
             await _to_its_end(lambda: self.file.install(candidate))
-            return Followed(warnings, check_s, self._clock() - started)
+            followed = Followed(warnings, check_s, self._clock() - started)
+            self._written = text, followed, started
+            return followed
+
+    def _just_followed(self, text: str) -> Followed | None:
+        """A new service is written at once and reloaded after a pause. One check does for both."""
+        written, self._written = self._written, None
+        is_recent = written is not None and self._clock() < written[2] + CHECK_HOLDS_S
+        return written[1] if written and is_recent and written[0] == text == self.file.read() else None
 
     async def check(self, text: str) -> tuple[str, ...]:
         """Return HAProxy's warnings about `text`, without a change of the file.
