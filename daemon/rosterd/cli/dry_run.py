@@ -332,7 +332,7 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
     return PlannerInput(
         desired=desired,
         settings=revision.settings,
-        services=revision.services,
+        cookies=revision.cookies,
         running=running,
         text=text_on_disk(texts, running, template_servers_of(desired, running, revision)),
         seen=PlanningContext(_NOW, departed=departed),

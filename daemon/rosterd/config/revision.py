@@ -24,13 +24,14 @@ from rosterd.config.template_variables import (
 )
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN, Table, balancers_of
-from rosterd.model import Address, Backend, Balancers, Desired, Endpoint
+from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ServerKey
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
 from rosterd.services.blocks import DeclaredService
+from rosterd.services.canaries import stand_ins
 from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
@@ -91,6 +92,11 @@ class ConfigRevision:
     """Which services each member matches, and at which port."""
     own_weights: frozenset[str] = field(compare=False, default=frozenset())
     """The services in which each balancer has weights of its own."""
+    cookies: frozenset[str] = field(compare=False, default=frozenset())
+    """The services that are sticky by cookie."""
+    template_server_keys: frozenset[ServerKey] = field(compare=False, repr=False, default=frozenset())
+    stand_ins: Mapping[str, str] = field(compare=False, default_factory=dict)
+    """By service, the one that takes its requests while it has no server."""
     is_adjusted: bool = field(compare=False, default=False)
     """True if the effective weights of some service follow its servers' health."""
     balancers: Balancers = field(default=UNKNOWN, compare=False)
@@ -139,6 +145,7 @@ class ConfigRevision:
         proxy, findings = self.settings.proxy, self.findings
         services = tuple(effective_service(each, proxy, table.services) for each in table.services)
         tried_as = {each.name: self._tried_as(each) for each in services}
+        static = {name: findings.template_servers[tried] for name, tried in tried_as.items()}
         return replace(
             self,
             table=table,
@@ -149,7 +156,10 @@ class ConfigRevision:
                 routes=routes(services),
                 wildcard_labels=wildcard_labels((*services, *self.settings.declared)),
             ),
-            template_servers={name: findings.template_servers[tried] for name, tried in tried_as.items()},
+            template_servers=static,
+            template_server_keys=frozenset((service, name) for service, names in static.items() for name in names),
+            stand_ins=stand_ins(services),
+            cookies=frozenset(service.name for service in services if service.sticky == "cookie"),
             tracked_services={
                 name: findings.tracked_services[tried]
                 for name, tried in tried_as.items()

@@ -76,7 +76,7 @@ class Table:
                 found.setdefault(address, []).append(entry.name)
         return {address: tuple(names) for address, names in found.items()}
 
-    def with_entries(self, changed: Mapping[str, Entry]) -> Table:
+    def with_entries(self, changed: Mapping[str, Entry], rules: TagRules | None = None) -> Table:
         """Return the table with these entries, at a cost that does not grow with the others."""
         places: dict[Address, tuple[str, ...]] = {}
         for name, entry in changed.items():
@@ -85,7 +85,7 @@ class Table:
                 places[before] = tuple(each for each in places.get(before, self.alive_at[before]) if each != name)
             if after is not None:
                 places[after] = (*places.get(after, self.alive_at.get(after, ())), name)
-        table = replace(self, entries=with_changes(self.entries, changed))
+        table = replace(self, entries=with_changes(self.entries, changed), rules=rules or self.rules)
         kept = {address: names for address, names in places.items() if names}
         vars(table)["alive_at"] = with_changes(self.alive_at, kept, places.keys() - kept.keys())
         return table
@@ -157,12 +157,14 @@ def advance(
 
 
 def advance_some(
-    table: Table, records: Iterable[MemberRecord], now: float, *, served: Container[str]
+    table: Table, records: Iterable[MemberRecord], now: float, *, served: Container[str], rules: TagRules | None = None
 ) -> tuple[Table, tuple[Change, ...]] | None:
     """Return what `advance` would, given only the records that may have changed; None if it needs all of them.
 
-    No member has vanished from the agent's list, and the services are the same.
+    No member has vanished from the agent's list. The records include those that other `rules` parse differently.
     """
+    rules = rules or table.rules
+    is_same_validation = table.rules == rules
     if any(name not in served for name in table.unlisted):
         return None  # the table forgets them
     entries: dict[str, Entry] = {}
@@ -170,14 +172,15 @@ def advance_some(
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        entry = _next_entry(name, old, record, now, table.rules, is_same_validation=True)
+        is_alike = is_same_validation or rules.validate_alike(table.rules, record)
+        entry = _next_entry(name, old, record, now, rules, is_same_validation=is_alike)
         if entry is None or name in table.unlisted:
             return None
         if entry is not old:
             entries[name] = entry
             changes.extend(_changes(old, entry))
     changes.sort(key=lambda change: change.name)
-    return (table.with_entries(entries) if entries else table), tuple(changes)
+    return (table.with_entries(entries, rules) if entries or not is_same_validation else table), tuple(changes)
 
 
 def _next_entry(

@@ -128,11 +128,16 @@ class TagRules:
         return cls(frozenset([each.name for each in services]), tuple([each for each in services if each.tags]))
 
     def validate_alike(self, other: TagRules, record: MemberRecord) -> bool:
-        """True if both rules give the same result: the names of services matter only for tags such as `port.NAME`."""
-        return self.tagged == other.tagged and not any(b"." in key for key in record.tags)
+        """True if both rules give the same result."""
+        return self.tagged == other.tagged and not names_a_service(record)
 
 
 NO_RULES = TagRules()
+
+
+def names_a_service(record: MemberRecord) -> bool:
+    """True if it may have a tag such as `port.NAME`: only for those do the names of services matter."""
+    return b"." in b"".join(record.tags)
 
 
 def stripped_tags(tags: Mapping[bytes, bytes]) -> dict[bytes, bytes]:

@@ -127,8 +127,7 @@ def _sums_of(last: Generation | None, unweighted: frozenset[str]) -> _Sums:
 
 
 def _of_desired(desired: Desired, now: float, unweighted: frozenset[str], known: _Sums = NO_SUMS) -> Generation:
-    servers = {each.service: each.by_name for each in desired.backends}
-    return Generation(desired.structure, servers, now, unweighted, known)
+    return Generation(desired.structure, desired.lines, now, unweighted, known)
 
 
 def _of_running(running: Running, now: float, unweighted: frozenset[str], known: _Sums = NO_SUMS) -> Generation:

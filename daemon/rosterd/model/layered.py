@@ -8,6 +8,8 @@ other, only at that last change.
 from __future__ import annotations
 
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, Sequence, ValuesView
+from itertools import compress, repeat
+from operator import is_not
 from typing import Any, Final, TypeVar, final, overload
 from weakref import ref
 
@@ -137,7 +139,7 @@ def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> froze
     if keys is not None:
         return frozenset(key for key in keys if before.get(key, _ABSENT) is not after.get(key, _ABSENT))
     old, new = plain(before), plain(after)
-    changed = {key for key, value in new.items() if old.get(key, _ABSENT) is not value}
+    changed = set(compress(new, map(is_not, map(old.get, new, repeat(_ABSENT)), new.values())))  # no loop of Python
     if len(old) + sum(1 for key in changed if key not in old) > len(new):
         changed |= old.keys() - new.keys()
     return frozenset(changed)

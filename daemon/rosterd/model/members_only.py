@@ -27,9 +27,11 @@ class MembersOnly:
         if not (keys := frozenset(static)):
             return running
         last_keys, names, last_backends, last = self._last
+        if keys is last_keys and running.backends is last_backends:
+            return replace(running, backends=last)
         backends, found = running.backends, dict(last)
         changed = changed_keys(last_backends, backends)
-        if keys != last_keys:
+        if keys is not last_keys and keys != last_keys:
             changed |= {service for service, _ in keys ^ last_keys}
             names = defaultdict(list)
             for service, name in keys:

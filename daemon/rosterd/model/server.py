@@ -212,6 +212,11 @@ class Desired:
         """The configuration as one string; slow with thousands of servers."""
         return str(self.written)
 
+    @cached_property
+    def lines(self) -> Mapping[str, Mapping[str, Server]]:
+        """The servers by service and name."""
+        return {backend.service: backend.by_name for backend in self.backends}
+
     def has_text_of(self, other: Desired) -> bool:
         """Return whether both have the same text; texts are compared only where structure and servers are the same."""
         is_alike = (self.structure, self.backends) == (other.structure, other.backends)

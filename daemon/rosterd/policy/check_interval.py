@@ -17,7 +17,9 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
 from heapq import heapify, heappop, heappush
-from math import ceil
+from itertools import compress, count, repeat
+from math import ceil, fsum
+from operator import is_not, truediv
 
 from rosterd.model import Backend
 from rosterd.settings import ServiceSettings
@@ -48,13 +50,58 @@ def paced(
     limit, last = float(max_checks_per_s), {each.service: each for each in before}
     lowest = _factors(checks_per_s, limit if before else limit * _PART_AT_FIRST)
     factors: Mapping[str, int] = {
-        service: last[service].check_interval_factor if service in last else lowest[service] for service in lowest
+        service: last[service].check_interval_factor if service in last else lowest[service] for service in checks_per_s
     }
-    used = sum(each / factors[service] for service, each in checks_per_s.items())
+    used = fsum(map(truediv, checks_per_s.values(), factors.values()))
     is_first_of_several = not before and sum(factor > 1 for factor in lowest.values()) > 1
-    if is_first_of_several or not limit * _PART_AFTER_CHANGE / 2 < used <= limit:
+    if is_first_of_several or not _is_in_range(used, limit):
         factors = _factors(checks_per_s, limit * _PART_AFTER_CHANGE)
     return tuple(_with_factor(each, factors.get(each.service), last.get(each.service)) for each in backends)
+
+
+class Pacer:
+    """Returns what `paced` does. While the factors stay, it visits only the services whose servers have changed."""
+
+    def __init__(self) -> None:
+        self._limits: tuple[object, ...] = ()
+        self._given: Sequence[Backend] = ()
+        self._result: tuple[Backend, ...] = ()
+        self._rates: list[float] = []
+        self._is_slowed = False
+
+    def paced(
+        self,
+        backends: Sequence[Backend],
+        services: Sequence[ServiceSettings],
+        max_checks_per_s: float,
+        tracking: Container[str],
+        before: Sequence[Backend],
+    ) -> tuple[Backend, ...]:
+        limits = services, max_checks_per_s, tracking
+        if before and before is self._result and limits == self._limits:
+            found, rates = list(before), self._rates.copy()
+            for place in compress(count(), map(is_not, backends, self._given)):
+                found[place] = _with_factor(backends[place], None, before[place])
+                rates[place] = _rate(found[place], services[place], tracking)
+            used = fsum(rates)
+            if _is_in_range(used, max_checks_per_s) or (used <= max_checks_per_s and not self._is_slowed):
+                self._given, self._result, self._rates = backends, tuple(found), rates
+                return self._result
+        self._limits, self._given = limits, backends
+        self._result = paced(backends, services, max_checks_per_s, tracking, before)
+        self._rates = list(map(_rate, self._result, services, repeat(tracking)))
+        self._is_slowed = any(each.check_interval_factor > 1 for each in self._result)
+        return self._result
+
+
+def _rate(backend: Backend, service: ServiceSettings, tracking: Container[str]) -> float:
+    if backend.service in tracking:
+        return 0.0
+    return len(backend.servers) / service.check.interval_s / backend.check_interval_factor
+
+
+def _is_in_range(used: float, limit: float) -> bool:
+    return limit * _PART_AFTER_CHANGE / 2 < used <= limit
 
 
 def _factors(checks_per_s: Mapping[str, float], limit: float) -> Mapping[str, int]:

@@ -154,11 +154,10 @@ def isolation(
 def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
     """Count the failed or unseen servers of each service that matter to the guard."""
     entries, found = plain(table.entries), dict[str, int]()
-    for service, lines in view.served.items():
-        if service in suspects:
-            served = plain(lines)
-            names = [name for name in suspects[service] if name in served and name in entries]
-            found[service] = view.count_for_guard(service, [name for name in names if entries[name].status in _AWAY])
+    for service in filter(suspects.__contains__, view.served):
+        served = plain(view.served[service])
+        names = [name for name in suspects[service] if name in served and name in entries]
+        found[service] = view.count_for_guard(service, [name for name in names if entries[name].status in _AWAY])
     return found
 
 

@@ -20,6 +20,7 @@ from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
+from rosterd.policy.check_interval import Pacer
 from rosterd.policy.inputs import EndpointHistory
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
@@ -96,6 +97,7 @@ class Decider:
         self._override_is_decided = False
         self._last_backends: tuple[Backend, ...] = ()
         """The backends of the last good outcome, for the factors of their check intervals."""
+        self._pacer = Pacer()
         membership.take_template_servers(self._template_server_keys())
 
     @property
@@ -266,7 +268,8 @@ class Decider:
 
     async def _desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""
-        backends = revision.paced(backends, self._last_backends)
+        limit, tracking = revision.settings.proxy.max_checks_per_s, revision.tracked_services
+        backends = self._pacer.paced(backends, revision.services, limit, tracking, self._last_backends)
         last = self._failure
         if last is not None and last.is_of(revision, backends) and self._clock() < last.at + FAILS_FOR_S:
             raise type(last.error)(str(last.error))
@@ -287,10 +290,8 @@ class Decider:
     def _all_template_servers(self) -> TemplateServers:
         return template_servers_in(self._rollout.newest, self._rollout.last_good_or_candidate)
 
-    def _template_server_keys(self) -> set[ServerKey]:
-        revisions = self._rollout.newest, self._rollout.last_good_or_candidate
-        found = (servers for each in revisions for servers in each.template_servers.items() if servers[1])
-        return {(service, name) for service, names in found for name in names}
+    def _template_server_keys(self) -> frozenset[ServerKey]:
+        return self._rollout.newest.template_server_keys | self._rollout.last_good_or_candidate.template_server_keys
 
     def _kept_for_s(self, hold: Held) -> float | None:
         answers = self._haproxy.answering.get((hold.service, hold.name), True)

@@ -14,6 +14,7 @@ import structlog
 from rosterd.hold_reasons import REASONS
 from rosterd.members.table import Table
 from rosterd.model import AdminState, Backend, Member, ServerKey
+from rosterd.model.layered import between_common_ends
 from rosterd.policy import NO_DECISION, Category, Decision, Exclusion, Held
 from rosterd.reconcile.state import Reachability
 from rosterd.settings import ServiceSettings
@@ -219,8 +220,9 @@ def log_check_intervals(
     before: Sequence[Backend], after: Sequence[Backend], services: Sequence[ServiceSettings], max_checks_per_s: float
 ) -> None:
     """Log the services whose servers are checked more or less often than before, because their number has changed."""
-    factors = {each.service: each.check_interval_factor for each in before}
-    pairs = zip(after, services, strict=True)
+    old, new = between_common_ends(before, after)
+    factors = {each.service: each.check_interval_factor for each in before[old]}
+    pairs = zip(after[new], services[new], strict=True)
     changed = [pair for pair in pairs if factors.get(pair[0].service, 1) != pair[0].check_interval_factor]
     if len(changed) > MAX_SINGLE_SERVICES:
         intervals_s = [service.check.interval_s * backend.check_interval_factor for backend, service in changed]

@@ -277,9 +277,7 @@ class ConfigDeployer:
     def _changes_services(self, desired: Desired) -> bool:
         """Such a write cannot wait: a restarted daemon learns from the file which services HAProxy has."""
         installed = self._installed
-        return installed is not None and {each.service for each in installed.backends} != {
-            each.service for each in desired.backends
-        }
+        return installed is not None and installed.lines.keys() != desired.lines.keys()
 
     # --- reloads ---------------------------------------------------------------------------------------------------
 

@@ -112,6 +112,7 @@ class HealthHistory:
         self._seen_stand_ins: Mapping[str, str] = {}
         self._seen: Mapping[str, Mapping[str, RunningServer]] = {}
         self._wanted: Mapping[str, Backend] = {}
+        self._backends: tuple[Backend, ...] = ()
         self._open: dict[str, frozenset[str]] = {}
         """The servers of each service that have changed while their checks were tried."""
 
@@ -128,31 +129,29 @@ class HealthHistory:
         paired = {*self.stand_ins, *self._seen_stand_ins}
         is_same = not self._open and seen is self._seen and self.stand_ins == self._seen_stand_ins
         self._seen_stand_ins = self.stand_ins
-        if is_same and all(self._is_known(backend) for backend in backends):
+        wanted = self._wanted if backends is self._backends else {backend.service: backend for backend in backends}
+        edited = changed_keys(self._wanted, wanted)
+        if is_same and not edited:
             return ()
-        services, wanted = dict[str, Health](), {backend.service: backend for backend in backends}
-        changes = list[ServiceHealthChange]()
-        for name, backend in wanted.items():
-            here, was = seen.get(name, NOTHING), self.services.get(name)
-            is_same = name not in self._open and self._is_known(backend) and self._seen.get(name, NOTHING) is here
-            if is_same and name not in paired:
-                is_now = was
+        left = [name for name in edited if name not in wanted]
+        services, changes = dict(self.services), list[ServiceHealthChange]()
+        for name in filter(edited.union(changed_keys(self._seen, seen), self._open, paired).__contains__, wanted):
+            backend, here, was = wanted[name], seen.get(name, NOTHING), services.get(name)
+            names = self._changed_in(backend, here, tried.get(name, frozenset()))
+            went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
+            is_now = _of_service(backend, here, seen.get(self.stand_ins.get(name, ""), NOTHING), was, now)
+            changes += self._reported(backend, went, was, is_now, now)
+            if is_now is None:
+                services.pop(name, None)
             else:
-                names = self._changed_in(backend, here, tried.get(name, frozenset()))
-                went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
-                is_now = _of_service(backend, here, seen.get(self.stand_ins.get(name, ""), NOTHING), was, now)
-                changes += self._reported(backend, went, was, is_now, now)
-            if is_now is not None:
                 services[name] = is_now
-        gone = [(name, server) for name in self._wanted.keys() - wanted.keys() for server in self._wanted[name].by_name]
-        if gone:
+        for name in left:
+            services.pop(name, None)
+        if gone := [(name, server) for name in left for server in self._wanted[name].by_name]:
             self.servers = with_changes(self.servers, {}, gone)
         self._open = {name: servers for name, servers in self._open.items() if name in wanted}
-        self.services, self._seen, self._wanted = services, seen, wanted
+        self.services, self._seen, self._wanted, self._backends = services, seen, wanted, backends
         return tuple(changes)
-
-    def _is_known(self, backend: Backend) -> bool:
-        return self._wanted.get(backend.service) is backend
 
     def _changed_in(self, backend: Backend, seen: Mapping[str, RunningServer], tried: frozenset[str]) -> frozenset[str]:
         """Return the servers of a service that have changed. Those whose checks are `tried` count after the trial."""

@@ -362,10 +362,8 @@ def _pause_s(took_s: float, factor: float) -> float:
 
 def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:
     old, new = before.backends if before else {}, after.backends
-    if old is new:
-        return []
-    pairs = ((service, old.get(service, {}), servers) for service, servers in new.items())
-    return [(service, name) for service, one, other in pairs if one is not other for name in changed_keys(one, other)]
+    services = filter(changed_keys(old, new).__contains__, new)
+    return [(service, name) for service in services for name in changed_keys(old.get(service, {}), new[service])]
 
 
 def _is_gone(path: Path) -> bool:

@@ -51,7 +51,6 @@ from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.reconcile.watches.canary_watch import CanaryWatch
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
-from rosterd.services.canaries import stand_ins
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.trace import Word
@@ -246,7 +245,7 @@ class Reconciler:
         if running is None or decision is None:
             return
         tried = {service: each.panic_mode.tried for service, each in self.weighting.weights.items()}
-        self.health.stand_ins = stand_ins(self.rollout.last_good_or_candidate.services)
+        self.health.stand_ins = self.rollout.last_good_or_candidate.stand_ins
         see = partial(self.health.see, running, decision.backends, now, tried, self._check_details)
         changes = await self._steps.run(see)
         if changes and newest is not None:

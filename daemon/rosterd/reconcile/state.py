@@ -9,7 +9,7 @@ from typing import Final
 from rosterd.escaping import shown_name
 from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
 from rosterd.members.table import EMPTY, ROLE, Table, advance, advance_some, inherit
-from rosterd.members.validation import TaggedService, TagRules
+from rosterd.members.validation import NO_RULES, TaggedService, TagRules, names_a_service
 from rosterd.model import (
     Address,
     AdminState,
@@ -263,7 +263,7 @@ class _SeenServers:
     def take(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
         """Take the observed servers, and return those whose check has begun to pass."""
         answers, out, gone, newly_answering = dict[ServerKey, bool](), dict(self.out_of_traffic), [], []
-        for service in self._backends.keys() | backends.keys():
+        for service in changed_keys(self._backends, backends):
             before, after = self._backends.get(service, {}), backends.get(service, {})
             for name in changed_keys(before, after):
                 key, server = (service, name), after.get(name)
@@ -308,6 +308,7 @@ class Membership:
         self._compared: tuple[Snapshot, Sequence[MemberRecord] | None] | None = None
         """A reply that is about to be taken, with the records in which it differs from the last one."""
         self._damped = DampedMembers()
+        self._rules: tuple[Iterable[TaggedService], TagRules] = (), NO_RULES
         self._balancers = self._searched = EMPTY
 
     @property
@@ -340,7 +341,7 @@ class Membership:
 
     def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
         """Return how many records `advance` has to visit."""
-        is_same_validation = TagRules.of(services) == self.table.rules
+        is_same_validation = self._rules_of(services) == self.table.rules
         if snapshot is None or (snapshot is self._taken and is_same_validation):
             return 0
         records = self._changed_records(snapshot) if is_same_validation else None
@@ -360,14 +361,17 @@ class Membership:
         A reply that was taken before changes nothing, except that a member that is `unseen` and no longer `served` is
         forgotten, and that other service names or `services.tags` have the members validated again.
         """
-        is_same_validation = TagRules.of(services) == self.table.rules
-        is_old = snapshot is self._taken and is_same_validation
+        rules = self._rules_of(services)
+        is_old = snapshot is self._taken and rules == self.table.rules
         if snapshot is None or (is_old and not self._forgets(served)):
             return ()
         before, some = self.table, self._changed_records(snapshot)
         following = None
-        if some is not None and is_same_validation:
-            following = advance_some(before, some, now, served=served)
+        if some is not None and rules.tagged == before.rules.tagged:
+            named = () if rules == before.rules else filter(names_a_service, snapshot.records)
+            following = advance_some(
+                before, {each.name: each for each in (*some, *named)}.values(), now, served=served, rules=rules
+            )
         table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
         self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
         # Last: after an error before this line, the next pass takes the reply again.
@@ -388,10 +392,16 @@ class Membership:
         return self._damped
 
     def take_template_servers(self, keys: Iterable[ServerKey]) -> None:
-        self.template_servers = frozenset(keys)
+        if (found := frozenset(keys)) is not self.template_servers and found != self.template_servers:
+            self.template_servers = found  # later stages compare by identity
 
     def take_own_weights(self, services: frozenset[str]) -> None:
         self.own_weights = services
+
+    def _rules_of(self, services: Iterable[TaggedService]) -> TagRules:
+        if services is not self._rules[0]:
+            self._rules = services, TagRules.of(services)
+        return self._rules[1]
 
     def _forgets(self, served: Container[str]) -> bool:
         table = self.table

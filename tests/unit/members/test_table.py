@@ -12,7 +12,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, precondition, rule
 
 from rosterd.members.table import EMPTY, Table, advance, advance_some, difference, inherit
+from rosterd.members.validation import TagRules, names_a_service
 from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
+from rosterd.settings import ServiceSettings
 from tests.support.members import EVERY_NAME, STATUSES, clusters, hostile_records, record, table_of
 
 
@@ -471,3 +473,13 @@ TestTableMachine = TableMachine.TestCase
 TestTableMachine.settings = settings(
     max_examples=60, stateful_step_count=30, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
+
+
+def test_tag_for_a_new_service_counts_without_a_look_at_the_other_members():
+    records = [record("web-1", **{"port.shop": "81"}), record("web-2")]
+    services = [ServiceSettings(name="shop")]
+    before, _ = advance(EMPTY, records, 0.0, served=())
+    some = advance_some(before, filter(names_a_service, records), 1.0, served=(), rules=TagRules.of(services))
+    assert some == advance(before, records, 1.0, served=(), services=services)
+    assert some[0].rules == TagRules.of(services)
+    assert some[0].entries["web-1"].subject.service_tags["shop"].port == 81

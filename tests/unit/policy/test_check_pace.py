@@ -148,3 +148,14 @@ def test_changed_number_of_servers_among_a_thousand_services_changes_no_interval
     for number in 11, 20, 9, 0, 10:
         last = paced(backends(**{**usual, "s7": number}), wanted, (), last)
         assert factors(last) == factors(first)
+
+
+@given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 700)), max_size=12), st.sampled_from([(), ("b",)]))
+def test_pacer_gives_what_a_look_at_all_services_does(changes, tracking):
+    wanted, pacer = settings(a=0.5, b=2.0, c=7.0), check_interval.Pacer()
+    given, last = list(backends(a=1, b=1, c=1)), ()
+    for place, number in changes:
+        given[place] = Backend(given[place].service, SERVERS[:number])
+        expected = paced(given, wanted, tracking, last)
+        last = pacer.paced(tuple(given), wanted.services, wanted.proxy.max_checks_per_s, tracking, last)
+        assert last == expected

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from operator import attrgetter
+from itertools import chain, filterfalse
 
 from rosterd.model import (
     Action,
@@ -95,7 +95,7 @@ def leaving_services(desired: Desired, running: Running, text: RunningConfig) ->
     if contents is None or desired.structure != running.structure:
         return frozenset()
     there = text.contents.backends.names if text.contents else {}
-    gone = (running.backends.keys() | there.keys()).difference(map(attrgetter("service"), desired.backends))
+    gone = set(filterfalse(desired.lines.__contains__, chain(running.backends, there)))
     return frozenset(gone - section_names(contents)) if gone else frozenset()
 
 

@@ -33,8 +33,7 @@ class DirtySet:
     found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
     def after(self, desired: Desired, running: Running) -> DirtySet:
-        wanted = {backend.service: backend.by_name for backend in desired.backends}
-        found, names = running.backends, {}
+        wanted, found, names = desired.lines, running.backends, {}
         for service in sorted(changed_keys(self.wanted, wanted).union(changed_keys(self.found, found), self.names)):
             if service in wanted and (dirty := frozenset(self._of_service(service, wanted[service], found))):
                 names[service] = dirty

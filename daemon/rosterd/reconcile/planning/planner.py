@@ -56,7 +56,7 @@ from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
-from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings import Settings
 
 CHECK_LATE_S = 0.005
 """How long after `health_check_spread_s` a first check that has not begun counts as skipped.
@@ -84,7 +84,8 @@ class PlannerInput:
     on_trial: bool = False
     reload_anyway: str = ""
     left: frozenset[Reason] = field(default_factory=frozenset)
-    services: tuple[ServiceSettings, ...] = ()
+    cookies: frozenset[str] = frozenset()
+    """The services that are sticky by cookie."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +157,7 @@ def _plan(
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
         context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
-        context = replace(context, cookies={each.name for each in inputs.services if each.sticky == "cookie"})
+        context = replace(context, cookies=inputs.cookies)
         plan = compare(desired, running, context, reasons)
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
@@ -173,7 +174,7 @@ def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
     if contents is None or (inputs.on_trial and isinstance(plan, Reload)):
         return plan
     before = known.hosts if known else {}
-    if before == contents.hosts:
+    if before is contents.hosts or before == contents.hosts:
         return plan
     path = str(proxy.hosts_file)  # only now, since it asks the file system
     changes = tuple(host_changes(before, contents.hosts, path))
@@ -435,7 +436,7 @@ class Planner:
             desired=outcome.desired,
             running=worker.running,
             settings=outcome.revision.settings,
-            services=outcome.revision.services,
+            cookies=outcome.revision.cookies,
             text=self._text,
             seen=PlanningContext(
                 now,

@@ -45,16 +45,12 @@ class RunningConfig:
         """Return the configuration after these actions; added servers have the desired options."""
         wanted = desired.contents.options if desired.contents else {}
         options: dict[ServerKey, Options | None] = {}
-        hosts = dict(self.contents.hosts) if self.contents else {}
         for action in actions:
-            if isinstance(action, HostChange):
-                hosts.pop(action.name, None)
-                hosts |= {} if action.command == "del" else {action.name: action.service}
-            elif isinstance(action, AddServer | RemoveServer):
+            if isinstance(action, AddServer | RemoveServer):
                 key = action.service, action.name
                 options[key] = wanted.get(key) if isinstance(action, AddServer) else None
         known = {key: value for key, value in options.items() if value is not None}
-        contents = self.contents and replace(self.contents, hosts=hosts)
+        contents = self.contents and _with_hosts(self.contents, actions)
         if contents and any(isinstance(action, AddBackend | RemoveBackend) for action in actions):
             contents = _with_backends(contents, actions, desired)
         return replace(
@@ -64,10 +60,23 @@ class RunningConfig:
         )
 
     def sharing_options_of(self, desired: Desired) -> RunningConfig:
-        """Share the desired map of options if it is equal, so that later diffs compare by identity."""
-        if desired.contents is None or self.options is desired.contents.options:
-            return self
-        return replace(self, options=desired.contents.options) if self.options == desired.contents.options else self
+        """Share the desired options and routes if they are equal, so that later diffs compare by identity."""
+        found, wanted, known = self, desired.contents, self.contents
+        if wanted and self.options is not wanted.options and self.options == wanted.options:
+            found = replace(found, options=wanted.options)
+        if wanted and known and known.hosts is not wanted.hosts and known.hosts == wanted.hosts:
+            found = replace(found, contents=replace(known, hosts=wanted.hosts))
+        return found
+
+
+def _with_hosts(contents: ParsedConfig, actions: Iterable[Action]) -> ParsedConfig:
+    if not (changes := [each for each in actions if isinstance(each, HostChange)]):
+        return contents
+    hosts = dict(contents.hosts)
+    for change in changes:
+        hosts.pop(change.name, None)
+        hosts |= {} if change.command == "del" else {change.name: change.service}
+    return replace(contents, hosts=hosts)
 
 
 def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: Desired) -> ParsedConfig:
