@@ -11,6 +11,7 @@ The template runs unchanged, with a stand-in for `service.servers` that refuses 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from types import CodeType
@@ -21,13 +22,15 @@ from jinja2.runtime import Context
 
 from rosterd.config.service_loops import Rendering, Reusing, digest_of
 from rosterd.config.template import Template
-from rosterd.config.template_analysis import Trees, outer_loops, reads_position, state_in
+from rosterd.config.template_analysis import Trees, outer_files_without_servers, outer_loops, reads_position, state_in
 from rosterd.config.template_engine import place_of
 from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
 from rosterd.model import Server
 
 _SCANS: Final = frozenset({"map", "select", "reject", "selectattr", "rejectattr", "unique", "sort", "list"})
+
+_IS_FRAME: Final = ContextVar[bool]("is_frame")
 
 
 class _Inseparable(Exception):
@@ -40,6 +43,7 @@ def separated(
     """Return the frame, or the lines of `loops.changed`. `known` is the cache of a series of frames."""
     run, text, is_frame = _run_for(_Same(variables), loops.nonempty), "", loops.changed is None
     run.begin(loops.changed, Rendering(run.variables, known if is_frame else None, _frame_digest))
+    _IS_FRAME.set(is_frame)
     try:
         text = run.rendering.text(template, max_text, _Separating)
     except (_Inseparable, TemplateError) as error:
@@ -151,6 +155,7 @@ class _Separating(Reusing):
 
     def prepare(self, trees: Trees) -> None:
         self._states = {name: next(state_in(tree), "") for name, tree in trees.items()}
+        only_for_frame = [trees[name] for name in outer_files_without_servers(trees)]
         for loop in list(outer_loops(trees)):
             loop.iter = self.filtered(loop.iter, _wanted)
         super().prepare(trees)
@@ -160,6 +165,9 @@ class _Separating(Reusing):
             for loop in list(tree.find_all(nodes.For)):
                 if loop.test is None and not reads_position(loop):
                     self._separate(loop)
+        for tree in only_for_frame:  # a line that this misses is an obstacle, as any missing line
+            is_frame = self.filtered(nodes.Const(None, lineno=1), lambda _: _IS_FRAME.get())
+            tree.body = [nodes.If(is_frame, tree.body, [], [], lineno=1, environment=self)]
 
     def compile(self, tree: nodes.Template, name: str | None, label: str) -> CodeType:  # type: ignore[override]
         if state := self._states[name or ""]:

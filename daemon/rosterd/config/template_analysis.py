@@ -60,7 +60,37 @@ def reads_position(loop: nodes.For) -> bool:
 
 def outer_loops(trees: Trees) -> Iterator[nodes.For]:
     """Yield the loops that run at most once, write straight to the output, and can skip an item unnoticed."""
-    named = Counter(name for tree in trees.values() for each in tree.find_all(_REFERENCES) for name in _files(each))
+    for node, is_silent in _outer_statements(trees):
+        if isinstance(node, nodes.For) and not (is_silent or node.else_ or reads_position(node)):
+            yield node
+
+
+def outer_files_without_servers(trees: Trees) -> Iterator[str]:
+    """Yield the files that are included once, straight to the output, and that show no sign of a server line."""
+    outer = {name for node, _ in _outer_statements(trees) if isinstance(node, nodes.Include) for name in _files(node)}
+    named = _times_named(trees)
+    return (name for name in sorted(outer & trees.keys()) if named[name] == 1 and not _has_servers(name, trees))
+
+
+def _has_servers(name: str, trees: Trees, above: tuple[str, ...] = ()) -> bool:
+    if name in above or name not in trees:
+        return False
+    tree = trees[name]
+    inner = (each for node in tree.find_all(nodes.Include) for each in _files(node))
+    return (
+        any(each.attr == "servers" for each in tree.find_all(nodes.Getattr))
+        or any(tree.find_all((nodes.Block, nodes.Extends)))
+        or any(_has_servers(each, trees, (*above, name)) for each in inner)
+    )
+
+
+def _times_named(trees: Trees) -> Counter[str]:
+    return Counter(name for tree in trees.values() for each in tree.find_all(_REFERENCES) for name in _files(each))
+
+
+def _outer_statements(trees: Trees) -> Iterator[tuple[nodes.Node, bool]]:
+    """Yield the statements that run at most once, each with whether its file's output is dropped."""
+    named = _times_named(trees)
     pending = [name for name in trees if not named[name]]
     while pending:
         statements = [node for node, _ in _top_level(trees[pending.pop()])]
@@ -68,8 +98,7 @@ def outer_loops(trees: Trees) -> Iterator[nodes.For]:
         for node in statements:
             if isinstance(node, nodes.Extends | nodes.Include):
                 pending += (name for name in _files(node) if named[name] == 1 and name in trees)
-            elif isinstance(node, nodes.For) and not (is_silent or node.else_ or reads_position(node)):
-                yield node
+            yield node, is_silent
 
 
 class Dependencies:

@@ -33,6 +33,8 @@ def with_option(option, before=""):
 PARTS = (
     Part("base", with_option("{% block options scoped %}{% endblock %}"), "base"),
     Part("names", "{% for s in services %}{{ s.name }}{% endfor %}", "names"),
+    Part("whole", WHOLE_TEMPLATE, "whole"),
+    Part("hidden", WHOLE_TEMPLATE.replace("service.servers", "service['servers']"), "hidden"),
     Part("position", "{{ ' backup' if loop is defined and not loop.first }}", "position"),
 )
 SEPARABLE = {
@@ -51,6 +53,7 @@ SEPARABLE = {
     "extending": extending(server_options="maxconn {{ server.weight + 1 }}", backend="# {{ service.name }}"),
     "else": WHOLE_TEMPLATE.replace("{% endfor %}", "{% else %}\n    # none\n{% endfor %}", 1),
     "by a captured file": with_option(" {{ all }}", "{% set all %}{% include 'names' %}{% endset %}"),
+    "in an included file": "{% include 'whole' %}# {% include 'names' +%}\n",
     "by a block": "{% extends 'base' %}{% block options %} cookie {{ server.id }}{{ super() }}{% endblock %}",
 }
 INSEPARABLE = {
@@ -64,6 +67,7 @@ INSEPARABLE = {
     "list": with_option("{{ seen.append(1) or '' }} maxconn {{ seen | length }}", "{% set seen = [] %}"),
     "iterator": with_option(" maxconn {{ numbers | first }}", "{% set numbers = range(1, 999) | select %}"),
     "sorted": WHOLE_TEMPLATE.replace("in service.servers", "in service.servers | sort(attribute='weight')"),
+    "unrecognised in an included file": "{% include 'hidden' %}",
     "second line": WHOLE_TEMPLATE.replace(LOOP, LOOP + "\n    use-server {{ server.name }} if FALSE"),
     "second loop": WHOLE_TEMPLATE + "{% for s in services[0].servers %}\n# {{ s.name }}\n{% endfor %}",
     "captured": "{% filter replace('web-004 ', 'web-004  ') %}" + WHOLE_TEMPLATE + "{% endfilter %}",
