@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import io
 import pickle
+import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
@@ -95,7 +96,8 @@ def _unpacked(data: bytes) -> ServiceView:
     digest = blake2b(data, digest_size=16).digest()
     if (service := UNPACKED.get(digest)) is None:
         values, columns = pickle.loads(data)  # noqa: S301  the bytes come from the parent
-        service = UNPACKED[digest] = ServiceView(**{**values, "servers": _servers_of(columns)})
+        shared = {sys.intern(key): value for key, value in values.items()}  # else the keys are half of its memory
+        service = UNPACKED[digest] = ServiceView(**{**shared, "servers": _servers_of(columns)})
     return service
 
 
