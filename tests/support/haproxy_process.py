@@ -47,7 +47,10 @@ class HAProxyProcess:
     With an `island` it runs there. `prefix` goes before the command, such as a program that drops privileges.
     """
 
-    def __init__(self, directory: Path, island: Island | None = None, prefix: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, directory: Path, island: Island | None = None, prefix: tuple[str, ...] = (), binary: str = BINARY
+    ) -> None:
+        self.binary = binary
         self.config = directory / "haproxy.cfg"
         self.runtime_socket = directory / "run.sock"
         self.master_socket = directory / "master.sock"
@@ -117,7 +120,7 @@ class HAProxyProcess:
         """Start HAProxy from its file and return when both sockets answer."""
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*self._prefix, BINARY, "-W", "-db", "-S", str(self.master_socket), "-f", str(self.config)],
+                [*self._prefix, self.binary, "-W", "-db", "-S", str(self.master_socket), "-f", str(self.config)],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
