@@ -13,15 +13,17 @@ import signal
 import sys
 import tempfile
 import time
+from itertools import groupby
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 from rich.console import Console
 
-from tests.bench.contenders import CONTENDERS
 from tests.bench.figures import NOT_MEASURED, Figures
 from tests.bench.machine import ABOUT, SPEED, hardware, speed
 from tests.bench.options import Options, WrongUsage, options_of
+from tests.bench.programs import Missing
 from tests.bench.report import Report, as_json, print_report
 from tests.bench.scenarios import SCENARIOS
 from tests.bench.scenarios.scenario import Bench
@@ -31,7 +33,6 @@ from tests.support.versions import first_line, serf_in_path
 if TYPE_CHECKING:
     from types import FrameType
 
-    from tests.bench.contenders.contender import Contender
     from tests.bench.scenarios.scenario import Scenario
 
 BROKE = "broke: "
@@ -44,8 +45,8 @@ def main(console: Console) -> int:
     try:
         options = options_of(
             os.environ,
-            [word for scenario in SCENARIOS for word in scenario.words],
-            [contender.name for contender in CONTENDERS],
+            dict.fromkeys(word for scenario in SCENARIOS for word in scenario.words),
+            dict.fromkeys(name for scenario in SCENARIOS for name in scenario.runs),
         )
     except WrongUsage as error:
         console.print(f"bench: {error}", highlight=False)
@@ -53,44 +54,48 @@ def main(console: Console) -> int:
     report: Report = {ABOUT: about(options)}
     # The path is short, because the directory has sockets, whose paths are limited to 107 bytes.
     directory = Path(tempfile.mkdtemp(prefix="bench-", dir="/tmp"))
+
+    def log(text: str) -> None:
+        console.print(f"    {text}", highlight=False, markup=False)
+
     try:
-        run_all(
-            options,
-            Bench(directory, options.quick, lambda text: console.print(f"    {text}", highlight=False), options.rate),
-            report,
-            console,
-        )
+        run_all(options, Bench(directory, options.quick, log, options.rate), report, console)
     except KeyboardInterrupt:
         console.print("bench: interrupted; what was measured until then:")
-        write_report(options, report, console)
         return 130
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    write_report(options, report, console)
+        save(options, report)
+        print_report(console, report)
     return int(any(is_broken(figures) for contenders in report.values() for figures in contenders.values()))
 
 
 def run_all(options: Options, bench: Bench, report: Report, console: Console) -> None:
-    """Run each chosen scenario with each chosen contender, and fill the report."""
-    for scenario in SCENARIOS:
-        words = options.scenarios.intersection(scenario.words)
-        before = speed("before") if words else {}
-        for contender in CONTENDERS if words else ():
-            if contender.name in options.contenders and (not contender.only_in or words & contender.only_in):
-                console.print(f"{time.strftime('%X')} [bold]{', '.join(scenario.words)}[/bold]: {contender.name}")
+    """Run each chosen scenario with each chosen contender. The report's file is written after each run."""
+    for all_words, scenarios in groupby(SCENARIOS, attrgetter("words")):
+        words = options.scenarios.intersection(all_words)
+        if not words:
+            continue
+        begin, before = time.monotonic(), speed("before")
+        for scenario in scenarios:
+            for contender in filter(options.contenders.__contains__, scenario.runs):
+                console.print(f"{time.strftime('%X')} [bold]{', '.join(scenario.results)}[/bold]: {contender}")
                 for name, figures in measured(bench, scenario, contender).items():
                     if name.partition("_")[0] in words:
-                        report.setdefault(name, {})[contender.name] = figures
-        if words:
-            report[ABOUT] |= dict.fromkeys((f"{SPEED}{word}" for word in sorted(words)), before | speed("after"))
+                        report.setdefault(name, {})[contender] = figures
+                save(options, report)
+        conditions = before | speed("after") | {"took_s": round(time.monotonic() - begin)}
+        report[ABOUT] |= dict.fromkeys((f"{SPEED}{word}" for word in sorted(words)), conditions)
 
 
-def measured(bench: Bench, scenario: Scenario, contender: type[Contender]) -> dict[str, Figures]:
+def measured(bench: Bench, scenario: Scenario, contender: str) -> dict[str, Figures]:
     """Run a scenario with a contender. If it is not possible or fails, the result has the reason."""
-    reason = scenario.without.get(contender.name) or contender.missing()
+    reason = scenario.without.get(contender)
     if not reason:
         try:
-            return scenario.run(bench, contender)
+            return scenario.runs[contender](bench)
+        except Missing as error:
+            reason = str(error)
         except Exception as error:  # noqa: BLE001  one failed contender must not prevent the results of the others
             reason = f"{BROKE}{type(error).__name__}: {error}"
     bench.log(reason)
@@ -113,9 +118,8 @@ def about(options: Options) -> dict[str, Figures]:
     }
 
 
-def write_report(options: Options, report: Report, console: Console) -> None:
-    """Print the figures, and write them to the report file."""
-    print_report(console, report)
+def save(options: Options, report: Report) -> None:
+    """Write the figures to the report's file, if there is one."""
     if options.report is not None:
         options.report.write_text(as_json(report), encoding="utf-8")
 

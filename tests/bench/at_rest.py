@@ -14,6 +14,7 @@ from tests.bench.accounting import children_of, cpu_s, rss_mb
 from tests.bench.figures import Figures, median, rounded
 from tests.bench.place import LONG_S, Place
 from tests.bench.waiting import until
+from tests.support.balancer import PROGRAM
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -30,14 +31,14 @@ _OF_TRAFFIC = {"status", "part", "page"}
 """Answers with HAProxy's figures for each server, which the daemon caches for a while."""
 
 COMMANDS = (("status",), ("plan",), ("version",))
-_SETTLE_S = 5.0
+_SETTLE_S = 3
 
 
 def idle(place: Place) -> tuple[float, Figures]:
     """Return the share of a core that the idle daemon uses, and the figures of the idle balancer."""
-    process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(10, 2)
+    process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(7, 1)
     proxies = [psutil.Process(pid) for pid in place.cluster.haproxy.workers()]
-    time.sleep(_SETTLE_S)
+    time.sleep(place.bench.of(_SETTLE_S, 1))
 
     def read() -> tuple[float, int, float]:
         of_proxies = sum(sum(proxy.cpu_times()[:2]) for proxy in proxies)
@@ -81,7 +82,7 @@ def _answer_s(place: Place, path: str) -> float:
 def commands(place: Place, named: Iterable[Sequence[str]] = COMMANDS) -> Iterator[tuple[str, float]]:
     """Yield the median time of each command."""
     for command in named:
-        line = [*place.cluster.daemon.program, *command, "--settings", str(place.cluster.daemon.settings)]
+        line = [*PROGRAM, *command, "--settings", str(place.cluster.daemon.settings)]
         took = []
         for _ in range(place.bench.of(3, 1)):
             begin = time.monotonic()

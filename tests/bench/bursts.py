@@ -5,12 +5,13 @@ from __future__ import annotations
 import time
 import urllib.request
 from functools import partial
+from itertools import cycle
 from typing import TYPE_CHECKING
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.bench.figures import Figures, rounded, spread
-from tests.bench.place import LONG_S, Place, states_of, timed
+from tests.bench.figures import Figures, median, rounded
+from tests.bench.place import LONG_S, Place, gets_requests, states_of, timed, weight_of
 from tests.bench.played_agent import web_name
 from tests.bench.waiting import until
 
@@ -18,33 +19,47 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 _RUNNING = "2"
-_BESIDE_S = 2.0
 _PAUSE_S = 0.1
+_POLL_S = 0.02
 
 
 def burst(place: Place) -> Figures:
-    """Let many nodes join at once, and leave at once."""
-    nodes = place.cluster.new_web_servers(place.bench.of(500, 20))
-    agent = place.cluster.agent
-    return {
-        "burst_join_s": rounded(timed(partial(agent.join, *nodes), partial(until_all_serve, place, nodes))),
-        "burst_leave_s": rounded(timed(partial(agent.leave, *nodes), partial(_until_all_are_gone, place, nodes))),
-    }
+    """Let many nodes join at once, and leave at once, and return the medians."""
+    agent, joins, leaves = place.cluster.agent, [], []
+    for _ in range(place.bench.of(3, 1)):
+        nodes = place.cluster.new_web_servers(place.bench.of(500, 20))
+        place.settle()
+        joins.append(timed(partial(agent.join, *nodes), partial(until_all_serve, place, nodes)))
+        place.settle()
+        leaves.append(timed(partial(agent.leave, *nodes), partial(_until_all_are_gone, place, nodes)))
+    return {"burst_join_s": rounded(median(joins)), "burst_leave_s": rounded(median(leaves))}
 
 
 def until_all_serve(place: Place, nodes: Sequence[str]) -> None:
-    names = frozenset(map(web_name, nodes))
-
-    def all_serve() -> bool:
-        states = states_of(place.cluster.haproxy)
-        return all(states.get(name) == _RUNNING for name in names)
-
-    until(all_serve, "many servers to serve", LONG_S)
+    haproxy = place.cluster.haproxy
+    _until_all(place, nodes, lambda state: state == _RUNNING, partial(gets_requests, haproxy))
 
 
 def _until_all_are_gone(place: Place, nodes: Sequence[str]) -> None:
-    names = frozenset(map(web_name, nodes))
-    until(lambda: names.isdisjoint(states_of(place.cluster.haproxy)), "many servers to be gone", LONG_S)
+    _until_all(place, nodes, lambda state: state is None, lambda name: weight_of(place.cluster.haproxy, name) is None)
+
+
+def _until_all(
+    place: Place, nodes: Sequence[str], is_final: Callable[[str | None], bool], is_done: Callable[[str], bool]
+) -> None:
+    """Wait until each node's server has its final state.
+
+    Listing 10,000 servers blocks HAProxy for tens of milliseconds, so between two lists only one server is polled.
+    """
+    pending = sorted(map(web_name, nodes))
+
+    def all_are_done() -> bool:
+        if is_done(pending[-1]):
+            states = states_of(place.cluster.haproxy)
+            pending[:] = (name for name in pending if not is_final(states.get(name)))
+        return not pending
+
+    until(all_are_done, f"{len(nodes)} servers to change", LONG_S, _POLL_S)
 
 
 def half_fail(place: Place) -> Figures:
@@ -74,22 +89,27 @@ def servers_kept(place: Place) -> int:
 
 
 def beside_bursts(place: Place) -> Figures:
-    """Change single weights in the seconds after many joins, many leaves, and the failure of half of the members."""
-    # The nodes are changed in turn, because a member that changes more than twice a second is damped.
-    agent, changed = place.cluster.agent, place.add_serving_nodes(10)
+    """Change weights and drain nodes in the seconds after many joins, many leaves, and the failure of half of all."""
+    agent, span = place.cluster.agent, place.bench.of(3, 1)
     nodes, failed = place.cluster.new_web_servers(place.bench.of(500, 20)), place.cluster.addresses[::2]
-    acts: dict[Callable[[], object], Callable[[], object]] = {
-        partial(agent.join, *nodes): partial(until_all_serve, place, nodes),
-        partial(agent.leave, *nodes): partial(_until_all_are_gone, place, nodes),
-        partial(agent.fail, *failed): partial(_bring_back, place, failed),
+    bursts: dict[str, tuple[Callable[[], object], Callable[[], object]]] = {
+        "joins": (partial(agent.join, *nodes), partial(until_all_serve, place, nodes)),
+        "leaves": (partial(agent.leave, *nodes), partial(_until_all_are_gone, place, nodes)),
+        "half_fail": (partial(agent.fail, *failed), partial(_bring_back, place, failed)),
     }
-    took: list[float] = []
-    for act, end in acts.items():
+    figures: Figures = {}
+    for kind, (act, end) in bursts.items():
+        # Each change has a node of its own, because a member that changes often is damped.
+        changed, took = place.add_serving_nodes(round(span / _PAUSE_S)), []
+        place.settle()
         act()
         begin = time.monotonic()
-        while time.monotonic() < begin + _BESIDE_S:
-            took.append(place.change_weight(changed[len(took) % len(changed)], 1 + len(took) % 99))
+        for node, change in zip(changed, cycle((place.drain, place.change_weight))):
             time.sleep(_PAUSE_S)
+            took.append(change(node))
+            if time.monotonic() > begin + span:
+                break
         end()
-    place.remove_nodes(changed)
-    return {**spread(took, 0.5, prefix="beside_burst_"), "beside_burst_longest_s": rounded(max(took))}
+        place.remove_nodes(changed)
+        figures[f"beside_{kind}_longest_s"] = rounded(max(took))
+    return figures | {"beside_burst_longest_s": max(figures.values())}

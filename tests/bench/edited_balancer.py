@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from tests.bench.children import WEB_PORT
 from tests.bench.contenders.contender import replace
 from tests.bench.contenders.rosterd import RosterdReload
-from tests.bench.contenders.shipped import GRACE, master_reloads, worker_pid
+from tests.bench.contenders.shipped import master_reloads, worker_pid
 from tests.bench.first_answers import host_of, leads_to, shows
 from tests.bench.played_cluster import PlayedCluster, played_cluster
 from tests.bench.waiting import until
@@ -74,7 +74,6 @@ class EditedBalancer:
     def follow_live(self) -> None:
         """Make rosterd follow the certificates, and prefer servers in the balancer's own zone."""
         settings = self.cluster.daemon.settings.read_text(encoding="utf-8")
-        settings = settings.replace(GRACE, "")  # with it, every version of HAProxy needs a reload for a new service
         tls = f'[tls]\ncertificates = "{self.folder}"\nbind = "{self.address}:{TLS_PORT}"\nredirect = false\n'
         self._first = settings.replace("[[services]]", f"{tls}[[services]]") + 'prefer = "zone"\n'
 

@@ -46,6 +46,11 @@ class EditedEnvoy:
     _version: int = 0
     _process: subprocess.Popen[bytes] | None = None
 
+    @property
+    def target(self) -> tuple[str, int]:
+        """The address and port for plain HTTP."""
+        return self.address, _PORT
+
     def start(self) -> None:
         """Start Envoy with the current files."""
         assignment = {"cluster_name": "shop", "endpoints": [{"lb_endpoints": [endpoint(self.shop)]}]}
@@ -98,7 +103,7 @@ class EditedEnvoy:
 
     def leads_to_shop(self, name: str) -> bool:
         """Return True if the shop's server answers a request for this host."""
-        return leads_to((self.address, _PORT), name, self.shop)
+        return leads_to(self.target, name, self.shop)
 
     # --- files ----------------------------------------------------------------------------------------------------
 

@@ -50,7 +50,7 @@ def by_file(bench: Bench, proxy: DrivenByFile, servers: int) -> Figures:
     took = []
     try:
         proxy.launch()
-        for _ in range(bench.of(100 if servers >= 10_000 else 15, 2)):  # enough for a p99
+        for _ in range(bench.of(100 if servers >= 10_000 else 21, 2)):  # enough for a p99
             proxy.servers = (*proxy.servers, _row(free_address(WEB_PORT)))
             text = proxy.text()
             took.append(timed(partial(proxy.take, text), proxy.wait_in_force))

@@ -6,16 +6,17 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from tests.bench.goals import GOALS
 from tests.bench.machine import ABOUT
-from tests.bench.report import Report, measured_in, shown
+from tests.bench.report import Cell, Report, shown
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Sequence
 
 RESULTS: Final = Path(__file__).resolve().parents[2] / "docs" / "bench" / "results.json"
 
 TABLES: Final = {
-    "With real agents": (
+    "Small clusters": (
         ("agent starts, to first response: median, 5 agents", "join_5", "p50_s"),
         ("of that, after the balancer's agent knows it", "join_5", "visible_p50_s"),
         ("agent starts, to first response: median, 50 agents", "join_50", "p50_s"),
@@ -30,9 +31,9 @@ TABLES: Final = {
         ("churn: CPU time for a change", "churn", "cpu_ms_per_event"),
         ("template edits: failed requests", "template", "failed"),
         ("template edits: until applied, median", "template", "edit_p50_s"),
+        ("a new site among 10, to first response", "site", "p50_s"),
         ("live: failed requests", "live", "failed"),
         ("live: new host name", "live", "host_p50_s"),
-        ("live: new service", "live", "service_p50_s"),
         ("live: renewed certificate", "live", "certificate_p50_s"),
     ),
     "Large clusters": (
@@ -41,16 +42,15 @@ TABLES: Final = {
         ("10,000 members: join, median", "scale_10000", "join_p50_s"),
         ("10,000 members: join, p99", "scale_10000", "join_p99_s"),
         ("10,000 members: CPU time for a new weight", "scale_10000", "weight_cpu_ms_per_event"),
-        ("the same while all servers are in slow start", "scale_10000", "slow_start_cpu_ms_per_event"),
-        ("10,000 members: 500 joins at once", "scale_10000", "burst_join_s"),
-        ("10,000 members: slowest new weight beside bursts", "scale_10000", "beside_burst_longest_s"),
+        ("the same while all servers are in slow start", "scale_slow_start", "slow_start_cpu_ms_per_event"),
+        ("10,000 members: 500 leaves at once", "scale_10000", "burst_leave_s"),
+        ("10,000 members: slowest drain or weight beside any burst", "scale_10000", "beside_burst_longest_s"),
         ("10,000 members: restart of the daemon", "scale_10000", "restart_s"),
         ("10,000 members: idle CPU, share of a core", "scale_10000", "idle_cpu_percent"),
         ("10 members: memory of the daemon", "scale_10", "rss_mb"),
         ("10,000 members: memory of the daemon", "scale_10000", "rss_mb"),
         ("10,000 members: memory of its rendering process", "scale_10000", "renderer_rss_mb"),
-        ("1,000 services: join, median", "services", "join_p50_s"),
-        ("1,000 services: new service", "services", "add_service_s"),
+        ("1,000 services: join, median", "services_1000", "join_p50_s"),
         ("10 members: `rosterd status`", "scale_10", "command_status_s"),
     ),
 }
@@ -58,17 +58,39 @@ TABLES: Final = {
 
 PROXIES: Final = {
     "shipped": "HAProxy with the shipped configuration",
-    "one_route": "the same with one path route",
     "many_routes": "the same with 1,000 path routes",
-    "minimal": "minimal HAProxy with the same forwarding headers",
+    "retrying": "minimal HAProxy with the same headers and retries",
+    "minimal": "minimal HAProxy with the same headers",
     "traefik": "Traefik",
+    "caddy": "Caddy",
 }
+LOADS: Final = {"throughput": "requests", "tls_requests": "requests over TLS", "tls_handshakes": "TLS handshakes"}
+
+CHANGES: Final = {
+    "scale_up_failed": "scale from 1 to 5",
+    "scale_down_failed": "scale from 5 to 2",
+    "stop_failed": "`docker stop`",
+    "kill_failed": "`docker kill`",
+    "new_tag_failed": "`up -d` with a new tag",
+    "deploy_failed": "`rosterd-deploy`",
+    "broken_failed": "a broken version (Traefik: by `up -d`)",
+    "restart_failed": "restart of the registrar, or of Traefik",
+    "start_p50_s": "`docker start` to first response, median",
+    "after_listening_p50_s": "of that, after the application listens",
+    "replica_mb": "memory added to each replica",
+}
+_APPS: Final = {"containers_fastapi": "FastAPI", "containers_node": "Node"}
+_COLUMNS: Final = ("rosterd", "rosterd_reload", "handlers", "dns", "nginx", "envoy", "traefik", "static")
 _CONTROL: Final = "static"
 
 
 def section() -> str:
-    """Return the results as Markdown."""
-    report: Report = json.loads(RESULTS.read_text(encoding="utf-8"))
+    """Return the published run as Markdown."""
+    return markdown(json.loads(RESULTS.read_text(encoding="utf-8")))
+
+
+def markdown(report: Report) -> str:
+    """Return a run as Markdown, without the rows and tables of which it has no figure."""
     about = report[ABOUT]
     machine = about["machine"]
     python, haproxy, serf = (about[name]["version"] for name in ("python", "haproxy", "serf"))
@@ -77,20 +99,41 @@ def section() -> str:
         f"{machine['cpu']} with {machine['memory_gb']} GB. "
         f"Python {python}, HAProxy {str(haproxy).split()[2]}, Serf {serf}."
     )
+    tables = {
+        "Goals": _goals(report),
+        **{title: _comparison(report, rows) for title, rows in TABLES.items()},
+        "Throughput on one core": _throughput(report),
+        "Containers: failed requests": _containers(report),
+    }
     lines = ["", run, ""]
-    for title, rows in TABLES.items():
-        lines += [f"### {title}", "", *_comparison(report, rows)]
-    lines += ["### Throughput", "", *_throughput(report)]
+    for title, table in tables.items():
+        lines += [f"### {title}", "", *table, ""] if table else []
     return "\n".join([*lines, ""])
 
 
-def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterator[str]:
-    """Yield a table with a column for each contender. The best value of a row is bold, if the values differ."""
+def _goals(report: Report) -> list[str]:
+    rows = [
+        [
+            goal.work,
+            shown(goal.ours.figure, outcome.ours),
+            f"{goal.beside}: {shown(goal.ours.figure, outcome.theirs)}" if goal.beside else "",
+            f"{outcome.ours / outcome.theirs:.2f}" if goal.beside else "",
+            f"{'at least' if goal.is_minimum else 'at most'} {goal.limit:g}{'' if goal.beside else ' s'}",
+            "yes" if outcome.is_met else "**no**",
+        ]
+        for goal in GOALS
+        if (outcome := goal.outcome(report))
+    ]
+    return _table(["", "rosterd", "beside it", "ratio", "goal", "met"], rows)
+
+
+def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> list[str]:
+    """Return a table with a column for each contender. The best value of a row is bold, if the values differ."""
     values = [
-        {name: figures[figure] for name, figures in measured_in(report[scenario]).items() if figure in figures}
+        {name: value for name in _COLUMNS if (value := Cell(scenario, figure, name).of(report)) is not None}
         for _, scenario, figure in rows
     ]
-    names = list(dict.fromkeys(name for row in values for name in row))
+    names = [name for name in _COLUMNS if any(name in row for row in values)]
     lines = []
     for (words, _, figure), row in zip(rows, values, strict=True):
         rivals = {value for name, value in row.items() if name != _CONTROL}
@@ -103,23 +146,35 @@ def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> Iterato
     return _table(["", *names], lines)
 
 
-def _throughput(report: Report) -> Iterator[str]:
-    figures = report["throughput"]["rosterd"]
-    rows = (
+def _throughput(report: Report) -> list[str]:
+    """Return a table of rates, each with the proxy's CPU time for one request or handshake."""
+
+    def rate(scenario: str, proxy: str) -> str:
+        rps, cpu_us = (Cell(scenario, f"{proxy}_{unit}").of(report) for unit in ("rps", "cpu_us"))
+        return f"{rps:,} ({cpu_us:,.0f} µs)" if rps else ""
+
+    rows = [
         [
-            f"{words} {figures.get(f'{name}_version', '')}".strip(),
-            f"{figures[f'{name}_rps']:,}",
-            f"{figures[f'{name}_rps'] / figures['minimal_rps']:.2f}",
-            f"{figures[f'{name}_cpu_us']:.1f} µs",
+            f"{words} {Cell('throughput', f'{proxy}_version').of(report) or ''}".strip(),
+            *(rate(scenario, proxy) for scenario in LOADS),
         ]
-        for name, words in PROXIES.items()
-        if f"{name}_rps" in figures
-    )
-    return _table(["", "requests a second", "ratio to minimal", "CPU time for a request"], rows)
+        for proxy, words in PROXIES.items()
+    ]
+    return _table(["a second (CPU time for one)", *LOADS.values()], rows)
 
 
-def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
-    yield f"| {' | '.join(head)} |"
-    yield "|" + "---|" * len(head)
-    yield from (f"| {' | '.join(cells)} |" for cells in rows)
-    yield ""
+def _containers(report: Report) -> list[str]:
+    columns = {
+        f"{name}, {app}": (scenario, name.lower()) for name in ("rosterd", "Traefik") for scenario, app in _APPS.items()
+    }
+    rows = [
+        [words, *(shown(figure, Cell(scenario, figure, name).of(report)) for scenario, name in columns.values())]
+        for figure, words in CHANGES.items()
+    ]
+    return _table(["", *columns], rows)
+
+
+def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
+    """Return the lines of a table with the rows that have a value; none without such rows."""
+    lines = [f"| {' | '.join(cells)} |" for cells in rows if any(cells[1:])]
+    return [f"| {' | '.join(head)} |", "|" + "---|" * len(head), *lines] if lines else []

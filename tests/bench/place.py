@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy.rules import free_id
 from tests.bench.accounting import cpu_s
+from tests.bench.contenders.shipped import ask
 from tests.bench.figures import Figures, cpu_ms_per_event, spread
+from tests.bench.first_answers import RELOADS_APART_S
 from tests.bench.played_agent import web_name
 from tests.bench.waiting import FINE_S, until
 
@@ -29,6 +31,7 @@ LONG_S = 120.0
 """The timeout of all measurements."""
 
 _PAUSE_S = 0.1
+_IDLE_SHARE = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +64,21 @@ class Place:
         change = partial(self.cluster.agent.set_tags, node, {"weight": str(weight)})
         return timed(change, partial(self.until_weight, node, weight))
 
+    def drain(self, node: str) -> float:
+        """Drain a node, and return the time until it gets no new requests."""
+        change = partial(self.cluster.agent.set_tags, node, {"state": "drain"})
+        return timed(change, partial(self.until_weight, node, 0))
+
+    def settle(self) -> None:
+        """Wait until the daemon has finished the work that follows a change, and may reload again."""
+
+        def is_idle() -> bool:
+            before = cpu_s(self.cluster.daemon.pid)
+            time.sleep(RELOADS_APART_S)
+            return cpu_s(self.cluster.daemon.pid) - before < _IDLE_SHARE * RELOADS_APART_S
+
+        until(is_idle, "rosterd to be idle", LONG_S)
+
     def one_by_one(self, kind: str, nodes: Sequence[str], change: Callable[[str], float], idle_share: float) -> Figures:
         """Change each node once, and return the times and the processor time."""
         begin, before = time.monotonic(), cpu_s(self.cluster.daemon.pid)
@@ -76,13 +94,13 @@ class Place:
 
 def weight_of(haproxy: HAProxyProcess, server: str, service: str = "nodes") -> int | None:
     """Return a server's weight, or `None` if HAProxy has no such server."""
-    answer = haproxy.ask(f"get weight {service}/{server}").split()
+    answer = ask(haproxy, f"get weight {service}/{server}").split()
     return int(answer[0]) if answer[0].isdigit() else None
 
 
 def gets_requests(haproxy: HAProxyProcess, server: str, service: str = "nodes") -> bool:
     """Return True if the health checks of a server allow requests. Its id depends on its name."""
-    answer = haproxy.ask(f"show stat -1 4 {id_of(server)}").removeprefix("# ")
+    answer = ask(haproxy, f"show stat -1 4 {id_of(server)}").removeprefix("# ")
     rows = csv.DictReader(answer.splitlines())
     return any((row["pxname"], row["svname"], row["status"][:2]) == (service, server, "UP") for row in rows)
 
@@ -108,7 +126,7 @@ def until_weight(haproxy: HAProxyProcess, server: str, weight: int | None, servi
 
 def states_of(haproxy: HAProxyProcess) -> dict[str, str]:
     """Return `srv_op_state` of each server in the service `nodes`."""
-    rows = (line.split(" ") for line in haproxy.ask("show servers state nodes").splitlines())
+    rows = (line.split(" ") for line in ask(haproxy, "show servers state nodes").splitlines())
     return {row[3]: row[5] for row in rows if len(row) > 5 and row[0] != "#" and row[3] != WAIT_SERVER}
 
 

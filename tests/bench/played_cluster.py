@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING
 from tests.bench.children import WEB_PORT, WebFarm
 from tests.bench.contenders.rosterd import DaemonProcess
 from tests.bench.played_agent import PlayedAgent
-from tests.compat.releases import PRESENT, Release
-from tests.support.haproxy_process import HAProxyProcess
+from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import free_address
 
 if TYPE_CHECKING:
@@ -29,6 +28,11 @@ class PlayedCluster:
     haproxy: HAProxyProcess
     daemon: DaemonProcess
 
+    @property
+    def target(self) -> tuple[str, int]:
+        """The address and port for plain HTTP."""
+        return self.haproxy.address, self.haproxy.port
+
     def new_web_servers(self, count: int) -> list[str]:
         """Start web servers that are not members yet."""
         addresses = [free_address(WEB_PORT) for _ in range(count)]
@@ -42,19 +46,20 @@ def played_cluster(
     directory: Path,
     members: int,
     environ: Mapping[str, str] = MappingProxyType({}),
-    release: Release = PRESENT,
     prefix: tuple[str, ...] = (),
+    binary: str = BINARY,
 ) -> Iterator[PlayedCluster]:
-    """Create a cluster in an existing directory. HAProxy and the daemon are not started, but stopped at the end.
+    """Create a cluster in a directory. HAProxy and the daemon are not started, but stopped at the end.
 
     `environ` is added to the environment of the daemon, and `prefix` goes before HAProxy's command.
     """
+    directory.mkdir(exist_ok=True)
     addresses = tuple(free_address(WEB_PORT) for _ in range(members))
-    haproxy = HAProxyProcess(directory, prefix=prefix)
+    haproxy = HAProxyProcess(directory, prefix=prefix, binary=binary)
     with WebFarm() as farm, PlayedAgent(addresses) as agent:
         for address in addresses:
             farm.open(address)
-        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ, release)
+        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ)
         try:
             yield PlayedCluster(addresses, farm, agent, haproxy, daemon)
         finally:

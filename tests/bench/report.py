@@ -7,7 +7,7 @@ The JSON is `{scenario: {contender: {figure: value}}}`. A contender that was not
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from rich.box import SIMPLE
 from rich.table import Table
@@ -23,9 +23,22 @@ if TYPE_CHECKING:
 Report = dict[str, dict[str, Figures]]
 
 OURS = "rosterd"
-_UNITS = {"_mb": " MB", "_percent": " %", "_ms_": " ms"}
+_UNITS = {"_mb": " MB", "_percent": " %", "_ms_": " ms", "_us": " µs"}
+_LONG_S = 10
 _MAIN = ("p50_s", "p99_s")
 """Figures for which the tables have a comparison with rosterd."""
+
+
+class Cell(NamedTuple):
+    """The place of a figure in a report."""
+
+    scenario: str
+    figure: str
+    contender: str = OURS
+
+    def of(self, report: Mapping[str, Mapping[str, Figures]]) -> Figure | None:
+        """Return the figure, or None if it was not measured."""
+        return report.get(self.scenario, {}).get(self.contender, {}).get(self.figure)
 
 
 def as_json(report: Mapping[str, Mapping[str, Figures]]) -> str:
@@ -82,6 +95,8 @@ def shown(name: str, figure: Figure | None) -> str:
         return "yes" if figure else "no"
     if isinstance(figure, str):
         return figure
+    if name.endswith("_s") and figure >= _LONG_S:
+        return f"{figure:,.1f} s"
     if name.endswith("_s"):
         return f"{rounded(figure * 1000):,.5g} ms"
     number = f"{figure:,.5g}" if isinstance(figure, float) else f"{figure:,}"
@@ -103,4 +118,4 @@ def print_report(console: Console, report: Mapping[str, Mapping[str, Figures]]) 
         if measured:
             console.print(table)
     for reason, names in reasons_in(report).items():
-        console.print(f"  not measured: {names}: {reason}", highlight=False)
+        console.print(f"  not measured: {names}: {reason}", highlight=False, markup=False)

@@ -86,7 +86,8 @@ def test_unknown_scenario_is_wrong_usage_and_the_error_names_the_valid_ones(tmp_
     bench = start(tmp_path / "report.json", SCENARIO="joyn")
     output, _ = bench.communicate(timeout=30)
     assert bench.returncode == 2
-    assert "SCENARIO=joyn: may be any of join, leave" in output
+    assert "SCENARIO=joyn: may be any of" in output
+    assert "join," in output
 
 
 def test_load_counts_refused_requests_as_failures() -> None:

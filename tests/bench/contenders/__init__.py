@@ -5,7 +5,7 @@ from tests.bench.contenders.dns import Dns
 from tests.bench.contenders.envoy import Envoy
 from tests.bench.contenders.handlers import Handlers
 from tests.bench.contenders.nginx import Nginx
-from tests.bench.contenders.rosterd import LastRelease, Rosterd, RosterdReload
+from tests.bench.contenders.rosterd import Rosterd, RosterdReload
 from tests.bench.contenders.static import Static
 
-CONTENDERS: tuple[type[Contender], ...] = (Rosterd, LastRelease, RosterdReload, Handlers, Dns, Nginx, Envoy, Static)
+CONTENDERS: tuple[type[Contender], ...] = (Rosterd, RosterdReload, Handlers, Dns, Nginx, Envoy, Static)

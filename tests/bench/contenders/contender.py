@@ -35,8 +35,6 @@ class Contender(ABC):
 
     name: ClassVar[str]
     never_changes: ClassVar[bool] = False
-    only_in: ClassVar[frozenset[str]] = frozenset()
-    """The scenarios in which it takes part, if not in all."""
 
     def __init__(self, directory: Path, joins: tuple[str, ...]) -> None:
         directory.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""rosterd as it is shipped, with a reload for every change, and in its last release.
+"""rosterd as it is shipped, and with a reload for every change.
 
 Its settings are those of `haproxy/rosterd.toml` with paths and addresses of the benchmark. The template is the shipped
 one.
@@ -9,7 +9,6 @@ from __future__ import annotations
 import http.client
 import os
 import subprocess
-import sys
 from typing import TYPE_CHECKING, ClassVar
 
 from typing_extensions import override
@@ -18,8 +17,7 @@ from tests.bench.accounting import cpu_s
 from tests.bench.contenders.contender import Contender, end, replace
 from tests.bench.contenders.shipped import master_reloads, settings_text, worker_pid
 from tests.bench.waiting import until
-from tests.compat.releases import PRESENT, SECOND, Release, install
-from tests.support.balancer import ADMIN_PORT, TEMPLATE
+from tests.support.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
 from tests.support.haproxy_process import HAProxyProcess
 
 if TYPE_CHECKING:
@@ -29,20 +27,15 @@ if TYPE_CHECKING:
     from tests.bench.cluster import Node
 
 _ANSWER_S = 2.0
+_START_S = 120.0
 
 
 class DaemonProcess:
     """`rosterd run` beside a HAProxy, with all files in `directory`."""
 
     def __init__(
-        self,
-        directory: Path,
-        haproxy: HAProxyProcess,
-        rpc: tuple[str, int],
-        environ: Mapping[str, str],
-        release: Release = PRESENT,
+        self, directory: Path, haproxy: HAProxyProcess, rpc: tuple[str, int], environ: Mapping[str, str]
     ) -> None:
-        self.program = release.program or (sys.executable, "-m", "rosterd")
         self.haproxy = haproxy
         # The files have their own directory, as on a real balancer. rosterd watches it, and logs are elsewhere.
         etc = directory / "etc"
@@ -53,7 +46,7 @@ class DaemonProcess:
         self.admin = (haproxy.address, ADMIN_PORT)
         self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
-        self.template.write_bytes((release.tree / "haproxy" / TEMPLATE.name).read_bytes())
+        self.template.write_bytes(TEMPLATE.read_bytes())
         self.settings.write_text(settings_text(haproxy, self.template, rpc, self.admin), encoding="utf-8")
 
     @property
@@ -63,11 +56,15 @@ class DaemonProcess:
             raise RuntimeError("rosterd was not started")
         return self._process.pid
 
+    def add_settings(self, text: str) -> None:
+        """Append lines to the settings. Keys before any header belong to the last service."""
+        replace(self.settings, self.settings.read_text(encoding="utf-8") + text)
+
     def spawn(self) -> None:
         """Start the daemon, and return at once."""
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*self.program, "run", "--settings", str(self.settings)],
+                [*PROGRAM, "run", "--settings", str(self.settings)],
                 env=os.environ | dict(self._environ),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -90,9 +87,9 @@ class DaemonProcess:
     def start_both(self) -> None:
         """Start the daemon, then HAProxy from the file that it writes, and wait until the daemon is ready."""
         self.spawn()
-        until(self.haproxy.config.exists, "rosterd to write the configuration")
+        until(self.haproxy.config.exists, "rosterd to write the configuration", _START_S)
         self.haproxy.start()
-        until(self.is_ready, "rosterd to be ready")
+        until(self.is_ready, "rosterd to be ready", _START_S)
 
     def end(self) -> None:
         """Stop the daemon without HAProxy."""
@@ -108,13 +105,7 @@ class Rosterd(Contender):
     def __init__(self, directory: Path, joins: tuple[str, ...]) -> None:
         super().__init__(directory, joins)
         self._haproxy = HAProxyProcess(directory)
-        self._daemon = DaemonProcess(
-            directory, self._haproxy, self.agent.rpc_address, self.environ, self.release(directory)
-        )
-
-    @classmethod
-    def release(cls, directory: Path) -> Release:  # noqa: ARG003  a released version is installed there
-        return PRESENT
+        self._daemon = DaemonProcess(directory, self._haproxy, self.agent.rpc_address, self.environ)
 
     @property
     @override
@@ -156,17 +147,3 @@ class RosterdReload(Rosterd):
 
     name = "rosterd_reload"
     environ: ClassVar[Mapping[str, str]] = {"ROSTERD_PROXY__APPLY_MODE": "reload"}
-
-
-class LastRelease(Rosterd):
-    """The last release with its own template, installed from the git history."""
-
-    name = SECOND
-    only_in = frozenset({"scale", "services"})
-
-    @classmethod
-    @override
-    def release(cls, directory: Path) -> Release:
-        release = install(SECOND, directory / "release")
-        release.python("-m", "compileall", "-q", "daemon")
-        return release

@@ -8,59 +8,54 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import tomllib
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rosterd.paths import HOST_MAP_SUFFIX
 from rosterd.proxy.config_text.host_map import map_of
 from tests.bench.children import WEB_PORT
+from tests.bench.waiting import FINE_S, until
 from tests.support.balancer import ADMIN_PORT, HAPROXY_HOME, STATS_PORT, TEMPLATE
-from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.loopback import RPC_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-_RENDER_S = 20.0
+    from tests.support.haproxy_process import HAProxyProcess
 
-GRACE = "last_server_grace_s = 5"
+_RENDER_S = 20.0
 
 
 def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int], admin: tuple[str, int]) -> str:
-    """Return the settings of haproxy/rosterd.toml with other paths and addresses."""
+    """Return the settings of haproxy/rosterd.toml with other paths and addresses. Its services come last."""
     state_dir = haproxy.config.parent / "state"
     state_dir.mkdir(exist_ok=True)
-    return "\n".join(
-        [
-            "[serf]",
-            f'rpc_address = "{rpc[0]}:{rpc[1]}"',
-            "[proxy]",
-            f'binary = "{BINARY}"',
-            f'config_file = "{haproxy.config}"',
-            f'template_file = "{template}"',
-            f'state_dir = "{state_dir}"',
-            f'master_socket = "{haproxy.master_socket}"',
-            f'runtime_socket = "{haproxy.runtime_socket}"',
-            f'http_bind = "{haproxy.address}:{haproxy.port}"',
-            f'stats_bind = "{haproxy.address}:{STATS_PORT}"',
-            'runtime_bind = ""',
-            'syslog_socket = ""',
-            f'error_503_file = "{HAPROXY_HOME}/errors/503.http"',
-            'unrouted = "not_found"',
-            GRACE,
-            "[policy]",
-            'networks = ["127.0.0.0/8"]',
-            "[admin]",
-            f'listen = "{admin[0]}:{admin[1]}"',
-            "[[services]]",
-            'name = "nodes"',
-            'match = { role = "backend" }',
-            f"port = {WEB_PORT}",
-            "weight = 100",
-            'balance = "roundrobin"',
-            "",
-        ]
-    )
+    own: dict[str, dict[str, object]] = {
+        "serf": {"rpc_address": f"{rpc[0]}:{rpc[1]}"},
+        "proxy": {
+            "binary": haproxy.binary,
+            "config_file": haproxy.config,
+            "template_file": template,
+            "state_dir": state_dir,
+            "master_socket": haproxy.master_socket,
+            "runtime_socket": haproxy.runtime_socket,
+            "http_bind": f"{haproxy.address}:{haproxy.port}",
+            "stats_bind": f"{haproxy.address}:{STATS_PORT}",
+            "runtime_bind": "",
+            "syslog_socket": "",
+            "error_503_file": HAPROXY_HOME / "errors" / "503.http",
+        },
+        "policy": {"networks": ["127.0.0.0/8"]},
+        "admin": {"listen": f"{admin[0]}:{admin[1]}"},
+    }
+    head, *services = (HAPROXY_HOME / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")
+    shipped, lines = tomllib.loads(head), []
+    for section in shipped | own:
+        values = shipped.get(section, {}) | own.get(section, {})
+        lines += [f"[{section}]", *(f"{key} = {json.dumps(value, default=str)}" for key, value in values.items())]
+    return "\n".join([*lines, "".join(services)])
 
 
 def rendered(haproxy: HAProxyProcess, directory: Path, servers: Iterable[tuple[str, str]]) -> str:
@@ -88,6 +83,17 @@ def rendered(haproxy: HAProxyProcess, directory: Path, servers: Iterable[tuple[s
     return done.stdout
 
 
+def ask(haproxy: HAProxyProcess, line: str, socket: Path | None = None) -> str:
+    """Return the response to a command, which is repeated while a reload refuses or cuts the connection."""
+
+    def response() -> str:
+        with suppress(OSError):
+            return haproxy.ask(line, socket)
+        return ""
+
+    return until(response, f"HAProxy to answer {line}", every_s=FINE_S)
+
+
 def worker_pid(haproxy: HAProxyProcess) -> int:
     """Return the pid of the current worker."""
     lines = haproxy.ask("show info").splitlines()
@@ -96,7 +102,7 @@ def worker_pid(haproxy: HAProxyProcess) -> int:
 
 def master_reloads(haproxy: HAProxyProcess) -> int:
     """Return the number of reloads, which is the third column of the master's own line."""
-    for line in haproxy.ask("show proc", haproxy.master_socket).splitlines():
+    for line in ask(haproxy, "show proc", haproxy.master_socket).splitlines():
         columns = line.split()
         if len(columns) > 2 and columns[1] == "master":
             return int(columns[2])

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
 
 from tests.bench.accounting import cpu_s
 from tests.bench.contenders.rosterd import DaemonProcess
@@ -22,11 +21,8 @@ from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of
 from tests.bench.watcher import SerfQuestions
 from tests.support.haproxy_process import HAProxyProcess
 
-if TYPE_CHECKING:
-    from tests.bench.contenders.contender import Contender
-
 MEMBERS = 100
-_IDLE_S = 10
+_IDLE_S = 4
 _PAUSE_S = 0.1
 
 
@@ -70,24 +66,16 @@ def _beside_real_agents(bench: Bench, members: int) -> Figures:
 
 
 def _beside_fake_agent(bench: Bench, members: int) -> Figures:
-    (directory := bench.folder()).mkdir()
-    with played_cluster(directory, members) as cluster:
+    with played_cluster(bench.folder(), members) as cluster:
         own = cluster.addresses[0]
         cluster.agent.own(own)
         return _measure(bench, cluster.daemon, cluster.agent.rpc_address, web_name(own))
 
 
-def run(bench: Bench, _contender_type: type[Contender]) -> Results:
+def run(bench: Bench) -> Results:
     """Measure beside the real agents, and beside the fake one."""
     members = bench.of(MEMBERS, 5)
     return {"agents_real": _beside_real_agents(bench, members), "agents_fake": _beside_fake_agent(bench, members)}
 
 
-_ONLY_OURS = "it is about the agent, and not about the program that follows it"
-
-SCENARIO = Scenario(
-    words=("agents",),
-    results=("agents_real", "agents_fake"),
-    run=run,
-    without=dict.fromkeys(("rosterd_reload", "handlers", "dns", "nginx", "envoy", "static"), _ONLY_OURS),
-)
+SCENARIO = Scenario(words=("agents",), results=("agents_real", "agents_fake"), runs={"rosterd": run})

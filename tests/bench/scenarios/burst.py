@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic
 from tests.bench.figures import rounded, spread
-from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of
+from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, for_each
 from tests.bench.waiting import until
 
 if TYPE_CHECKING:
@@ -53,6 +53,6 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
 SCENARIO = Scenario(
     words=("burst",),
     results=("burst",),
-    run=run,
+    runs=for_each(run),
     without={"static": "no server joins a HAProxy that does not change"},
 )

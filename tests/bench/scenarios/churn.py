@@ -1,4 +1,4 @@
-"""churn: two changes a second for 30 seconds under 3,000 requests a second, half of them on kept connections.
+"""churn: two changes a second for 20 seconds under 3,000 requests a second, half of them on kept connections.
 
 Every half second, a node is started or the oldest one leaves, while four others stay. For comparison, an unchanged
 HAProxy with these four servers runs for the same time on the same machine.
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic, wait_for_answers
 from tests.bench.figures import Figures, cpu_ms_per_event, of_requests, send_lag
-from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, log_failures, placed
+from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, for_each, log_failures, placed
 from tests.bench.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -73,15 +73,15 @@ def _cost(before: _Reading, begin: _Reading, end: _Reading, changes: int) -> Fig
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
-    """Measure for 30 seconds."""
-    changes = bench.of(60, 6)
+    """Measure for 20 seconds."""
+    changes = bench.of(40, 6)
     with cluster_of(bench, _STAYING) as (cluster, nodes), placed(bench, contender_type, cluster, nodes) as contender:
         guests = deque(cluster.start_nodes(_GUESTS))
         time.sleep(_SETTLE_S)
         with Traffic(contender.target, RATE) as traffic:
             wait_for_answers(traffic, _SETTLE_S)
             before = _read(contender)
-            time.sleep(bench.of(5, 1))
+            time.sleep(bench.of(4, 1))
             begin = _read(contender)
             gone = _churn(cluster, guests, changes)
             time.sleep(_SETTLE_S)
@@ -102,4 +102,4 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
     return {"churn": figures}
 
 
-SCENARIO = Scenario(words=("churn",), results=("churn",), run=run)
+SCENARIO = Scenario(words=("churn",), results=("churn",), runs=for_each(run))

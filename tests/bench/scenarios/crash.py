@@ -2,7 +2,7 @@
 
 Its web server and its agent get SIGKILL at the same time. The load starts earlier and lasts until Serf has noticed the
 failure, which takes 6 to 13 seconds. Until then, only the proxy can react. Every request is counted, including those in
-progress at that moment. The scenario is repeated: `failed` is the sum and `longest_s` the maximum of all runs.
+progress at that moment.
 """
 
 from __future__ import annotations
@@ -12,7 +12,16 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic, WebFarm
 from tests.bench.figures import of_requests
-from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, log_failures, placed, wait_served
+from tests.bench.scenarios.scenario import (
+    Bench,
+    Results,
+    Scenario,
+    cluster_of,
+    for_each,
+    log_failures,
+    placed,
+    wait_served,
+)
 
 if TYPE_CHECKING:
     from tests.bench.contenders.contender import Contender
@@ -24,7 +33,7 @@ _SURVIVORS = 3
 _SPARES = 2
 
 
-def _die_once(bench: Bench, contender_type: type[Contender]) -> list[Sample]:
+def _kill_one(bench: Bench, contender_type: type[Contender]) -> list[Sample]:
     with WebFarm() as farm_to_kill, cluster_of(bench, _SURVIVORS, _SPARES) as (cluster, nodes):
         victim = cluster.node(farm_to_kill)
         cluster.start_all([victim.agent])
@@ -40,10 +49,10 @@ def _die_once(bench: Bench, contender_type: type[Contender]) -> list[Sample]:
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
-    """Kill a node in a new cluster, several times."""
-    samples = [sample for _ in range(bench.of(2, 1)) for sample in _die_once(bench, contender_type)]
+    """Kill a node in a new cluster."""
+    samples = _kill_one(bench, contender_type)
     log_failures(bench, samples)
     return {"crash": of_requests(samples)}
 
 
-SCENARIO = Scenario(words=("crash",), results=("crash",), run=run)
+SCENARIO = Scenario(words=("crash",), results=("crash",), runs=for_each(run))

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import WEB_PORT, Traffic, WebFarm, wait_for_answers
 from tests.bench.contenders.envoy import Envoy
+from tests.bench.contenders.rosterd import Rosterd, RosterdReload
 from tests.bench.edited_balancer import TLS_PORT, ZONE, EditedBalancer, edited_balancer
 from tests.bench.edited_envoy import edited_envoy
 from tests.bench.figures import Figures, of_requests, quantile, rounded, send_lag, spread
@@ -26,7 +27,7 @@ from tests.bench.first_answers import first_answers, host_of
 from tests.bench.place import until_weight
 from tests.bench.played_agent import web_name
 from tests.bench.samples import Outcome
-from tests.bench.scenarios.scenario import Bench, Results, Scenario, log_failures
+from tests.bench.scenarios.scenario import Bench, Results, Scenario, for_each, log_failures
 from tests.bench.waiting import until, wait_until
 from tests.support.loopback import free_address
 
@@ -157,13 +158,13 @@ def _log_results(bench: Bench, samples: Sequence[Sample], ends: Mapping[str, flo
     for (_, begin), (kind, end) in pairwise(ends.items()):
         of_kind = [sample for sample in samples if begin <= sample.due < end]
         slowest = quantile([sample.latency_s for sample in of_kind], 0.99)
-        bench.log(f"{kind}: {end - begin:.1f} s, 99 of 100 requests within {1000 * slowest:.1f} ms")
+        bench.log(f"{kind}: {end - begin:.1f} s, p99 {1000 * slowest:.1f} ms")
         log_failures(bench, of_kind)
 
 
 def _under_load(bench: Bench, place: _Place) -> Figures:
     balancer = place.balancer
-    rate = (bench.rate or bench.of(3_000, 200)) / 2
+    rate = (bench.rate or bench.of(1_000, 200)) / 2
     plain = Traffic((balancer.address, balancer.cluster.haproxy.port), rate)
     secured = Traffic((balancer.address, TLS_PORT), rate, map(host_of, SITES))
     with plain, secured:
@@ -171,7 +172,7 @@ def _under_load(bench: Bench, place: _Place) -> Figures:
         wait_for_answers(secured, _WITHIN_S)
         _until_zone_serves(place, 0.0, plain, secured)
         calm_from, worker, reloads = time.monotonic(), balancer.worker(), balancer.reloads()
-        time.sleep(bench.of(10, 1))
+        time.sleep(bench.of(5, 1))
         begin = time.monotonic()
         ends = {"start": calm_from, "no changes": begin}
         for kind, change in {
@@ -196,22 +197,17 @@ def _under_load(bench: Bench, place: _Place) -> Figures:
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
-    """Make all changes under load, and then measure their duration. With Envoy, only the second part is possible."""
+    """Make all changes under load, and then measure their duration.
+
+    The others get only the second part: the load of so many reloads would fill a small machine, and requests would
+    then fail in the load generator.
+    """
     if contender_type is Envoy:
         with edited_envoy(bench.folder(), SITES) as envoy:
             return {"live": first_answers(bench, envoy)}
     with _place(bench, contender_type) as place:
-        return {"live": {**_under_load(bench, place), **first_answers(bench, place.balancer)}}
+        under_load = _under_load(bench, place) if contender_type is Rosterd else {}
+        return {"live": under_load | first_answers(bench, place.balancer)}
 
 
-_NOT_ALL = "it does not follow host names, services and certificates"
-
-SCENARIO = Scenario(
-    words=("live",),
-    results=("live",),
-    run=run,
-    without={
-        **dict.fromkeys(("handlers", "dns", "nginx"), _NOT_ALL),
-        "static": "`calm_p99_s` is the same HAProxy without changes",
-    },
-)
+SCENARIO = Scenario(words=("live",), results=("live",), runs=for_each(run, (Rosterd, RosterdReload, Envoy)))

@@ -13,7 +13,16 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic
 from tests.bench.figures import Figures, of_requests, spread
-from tests.bench.scenarios.scenario import PROBE_RATE, Bench, Results, Scenario, cluster_of, log_failures, placed
+from tests.bench.scenarios.scenario import (
+    PROBE_RATE,
+    Bench,
+    Results,
+    Scenario,
+    cluster_of,
+    for_each,
+    log_failures,
+    placed,
+)
 from tests.bench.waiting import until
 
 if TYPE_CHECKING:
@@ -22,6 +31,7 @@ if TYPE_CHECKING:
 
 SERVERS = 3
 SIZES = (5, 50)
+_TRIALS = {5: 7, 50: 5}
 _SETTLE_S = 0.3
 _QUIET_S = 0.5
 _LONGEST_S = 20.0
@@ -90,7 +100,7 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
         with cluster_of(bench, SERVERS, spares=max(0, size - SERVERS - 3)) as (cluster, nodes):
             bench.log(f"{size} agents")
             with placed(bench, contender_type, cluster, nodes) as contender:
-                trials = bench.of(9, 2)
+                trials = bench.of(_TRIALS[size], 2)
                 results[f"join_{size}"], results[f"leave_{size}"] = _measure(bench, contender, cluster, trials)
     return results
 
@@ -98,6 +108,6 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
 SCENARIO = Scenario(
     words=("join", "leave"),
     results=tuple(f"{word}_{size}" for word in ("join", "leave") for size in SIZES),
-    run=run,
+    runs=for_each(run),
     without={"static": "no server joins a HAProxy that does not change"},
 )

@@ -9,6 +9,7 @@ number of others (`joins_of_others`).
 from __future__ import annotations
 
 import time
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,21 +17,21 @@ from tests.bench.accounting import cpu_s
 from tests.bench.at_rest import answers, commands, idle, restart
 from tests.bench.bursts import beside_bursts, burst, half_fail, until_all_serve
 from tests.bench.children import Traffic, wait_for_answers
-from tests.bench.contenders.driven import DrivenByFile
+from tests.bench.contenders.envoy import Envoy
+from tests.bench.contenders.nginx import Nginx
 from tests.bench.contenders.shipped import master_reloads
 from tests.bench.figures import Figures, of_requests, rounded
 from tests.bench.joins_of_others import by_file, by_hand
 from tests.bench.loop_lag import Delays, longest_s, read_delays
 from tests.bench.place import Place, timed
 from tests.bench.played_cluster import played_cluster
-from tests.bench.scenarios.scenario import Bench, Results, Scenario
+from tests.bench.scenarios.scenario import Bench, Results, Scenario, for_each
 from tests.bench.waiting import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
-    from tests.bench.contenders.contender import Contender
-    from tests.compat.releases import Release
+    from tests.bench.contenders.driven import DrivenByFile
 
 SIZES = (10, 1_000, 10_000)
 RATE = 500.0
@@ -38,7 +39,9 @@ RATE = 500.0
 
 _CHANGES_EACH_SECOND = 10.0
 _FAILED_ONE_IN = 100
-_SETTLE_S = 5.0
+_ANSWER_S = 5.0
+_QUICK_SIZE = 10
+_SLOW_START = "scale_slow_start"
 
 
 def _single_changes(place: Place, idle_share: float) -> Figures:
@@ -61,7 +64,7 @@ def _beside_failures(place: Place, idle_share: float) -> Figures:
     agent, nodes = place.cluster.agent, place.add_serving_nodes(place.bench.of(10, 2))
     failed = place.cluster.addresses[::_FAILED_ONE_IN]
     agent.fail(*failed)
-    time.sleep(_SETTLE_S)
+    time.sleep(place.bench.of(3, 1))
     figures = place.one_by_one("beside_failures", nodes, place.change_weight, idle_share)
     agent.join(*failed)
     place.remove_nodes(nodes)
@@ -71,9 +74,9 @@ def _beside_failures(place: Place, idle_share: float) -> Figures:
 def _steady_changes(place: Place) -> Figures:
     """Change ten weights a second under load."""
     nodes = place.add_serving_nodes(10)
-    span, reloads = place.bench.of(15, 2), master_reloads(place.cluster.haproxy)
-    with Traffic((place.cluster.haproxy.address, place.cluster.haproxy.port), RATE) as traffic:
-        wait_for_answers(traffic, _SETTLE_S)
+    span, reloads = place.bench.of(10, 2), master_reloads(place.cluster.haproxy)
+    with Traffic(place.cluster.target, RATE) as traffic:
+        wait_for_answers(traffic, _ANSWER_S)
         begin, before = time.monotonic(), cpu_s(place.cluster.daemon.pid)
         for number in range(int(span * _CHANGES_EACH_SECOND)):
             place.cluster.agent.set_tags(nodes[number % len(nodes)], {"weight": str(1 + number % 99)})
@@ -89,74 +92,69 @@ def _steady_changes(place: Place) -> Figures:
     }
 
 
-def _in_slow_start(bench: Bench, release: Release, members: int) -> Figures:
-    """Set weights to 0, which slow start does not scale, while all other servers are in slow start."""
-    directory = bench.folder()
-    directory.mkdir()
-    with played_cluster(directory, 30, release=release) as cluster:
-        with cluster.daemon.settings.open("a", encoding="utf-8") as settings:
-            settings.write("max_servers = 20_000\nslow_start_s = 3600\n")
-        cluster.daemon.start_both()
-        place, nodes = Place(bench, cluster), cluster.new_web_servers(members)
-        cluster.agent.join(*nodes)
-        until_all_serve(place, nodes)
-        idle_share, _ = idle(place)
-        return place.one_by_one("slow_start", cluster.addresses, partial(place.change_weight, weight=0), idle_share)
-
-
-def _of_size(bench: Bench, release: Release, members: int) -> Figures:
-    directory = bench.folder()
-    directory.mkdir()
-    with played_cluster(directory, members, release=release) as cluster:
-        with cluster.daemon.settings.open("a", encoding="utf-8") as settings:
-            settings.write("max_servers = 20_000\n")  # for the service at the end of the file
-        place = Place(bench, cluster)
+@contextmanager
+def _started(bench: Bench, members: int, settings: str = "") -> Iterator[tuple[Place, float]]:
+    """Yield a balancer with this number of members, and the duration of its start."""
+    with played_cluster(bench.folder(), members) as cluster:
+        cluster.daemon.add_settings(f"max_servers = 20_000\n{settings}")
         begin = time.monotonic()
         cluster.daemon.start_both()
-        figures: Figures = {"cold_start_s": rounded(time.monotonic() - begin)}
-        delays = read_delays(cluster.daemon.admin)
-        held = {"start": longest_s(Delays(), delays)}
-        idle_share, in_quiet = idle(place)
-        figures |= in_quiet
-        parts: dict[str, Callable[[Place], Figures]] = {
-            "changes": partial(_single_changes, idle_share=idle_share),
-            "failures": partial(_beside_failures, idle_share=idle_share),
-            "steady": _steady_changes,
-            "burst": burst,
-            "half_fail": half_fail,
-            "beside_burst": beside_bursts,
-            "answers": lambda place: dict(answers(place)),
-        }
+        yield Place(bench, cluster), time.monotonic() - begin
+
+
+def _in_slow_start(bench: Bench) -> Results:
+    """Set weights to 0, which slow start does not scale, while all other servers are in slow start."""
+    with _started(bench, bench.of(30, 3), "slow_start_s = 3600\n") as (place, _):
+        nodes = place.cluster.new_web_servers(bench.of(SIZES[-1], _QUICK_SIZE))
+        place.cluster.agent.join(*nodes)
+        until_all_serve(place, nodes)
+        place.settle()
+        idle_share, _ = idle(place)
+        to_zero = partial(place.change_weight, weight=0)
+        return {_SLOW_START: place.one_by_one("slow_start", place.cluster.addresses, to_zero, idle_share)}
+
+
+def _of_rosterd(size: int, bench: Bench) -> Results:
+    """Measure single changes; everything else only with the largest size, where it costs most."""
+    with _started(bench, bench.of(size, _QUICK_SIZE)) as (place, start_s):
+        cluster = place.cluster
+        held = {"start": longest_s(Delays(), read_delays(cluster.daemon.admin))}
+        idle_share, figures = idle(place)
+        figures["cold_start_s"] = rounded(start_s)
+        parts: dict[str, Callable[[Place], Figures]] = {"changes": partial(_single_changes, idle_share=idle_share)}
+        if size == SIZES[-1]:
+            parts |= {
+                "failures": partial(_beside_failures, idle_share=idle_share),
+                "steady": _steady_changes,
+                "burst": burst,
+                "half_fail": half_fail,
+                "beside_burst": beside_bursts,
+                "answers": lambda place: dict(answers(place)),
+            }
         for name, part in parts.items():
-            before, figures = read_delays(cluster.daemon.admin), figures | part(place)
+            before, found = read_delays(cluster.daemon.admin), part(place)
             held[name] = longest_s(before, read_delays(cluster.daemon.admin))
-            bench.log(", ".join(f"{name} {value}" for name, value in figures.items()))
+            figures |= found
+            bench.log(", ".join(f"{name} {value}" for name, value in found.items()))
         figures |= {f"held_{name}_s": rounded(seconds) for name, seconds in held.items()}
         figures["held_longest_s"] = rounded(max(held.values()))
-        figures |= restart(place) | dict(commands(place))
+        figures |= dict(commands(place)) | (restart(place) if size == SIZES[-1] else {})
         cluster.daemon.end()
-        return figures | by_hand(cluster.haproxy, cluster.new_web_servers(bench.of(15, 2)))
+        return {f"scale_{size}": figures | by_hand(cluster.haproxy, cluster.new_web_servers(bench.of(15, 2)))}
 
 
-def run(bench: Bench, contender_type: type[Contender]) -> Results:
-    """Measure with each number of members."""
-    sizes = SIZES if not bench.quick else SIZES[:1]
-    if issubclass(contender_type, DrivenByFile):
-        return {f"scale_{size}": by_file(bench, contender_type(bench.folder(), ()), size) for size in sizes}
-    release = contender_type.release(bench.folder())
-    results = {f"scale_{members}": _of_size(bench, release, members) for members in sizes}
-    results[f"scale_{sizes[-1]}"] |= _in_slow_start(bench, release, sizes[-1])
-    return results
+def _of_peer(size: int, bench: Bench, contender_type: type[DrivenByFile]) -> Results:
+    return {f"scale_{size}": by_file(bench, contender_type(bench.folder(), ()), bench.of(size, _QUICK_SIZE))}
 
 
-_NO_FAKE = "needs real agents, which do not fit on one machine in this number"
-
-SCENARIO = Scenario(
-    words=("scale",),
-    results=tuple(f"scale_{members}" for members in SIZES),
-    run=run,
-    without={
-        "rosterd_reload": "reloads are in `churn`",
-        **dict.fromkeys(("handlers", "dns", "static"), _NO_FAKE),
-    },
+SCENARIOS = (
+    *(
+        Scenario(
+            words=("scale",),
+            results=(f"scale_{size}",),
+            runs={"rosterd": partial(_of_rosterd, size)} | for_each(partial(_of_peer, size), (Nginx, Envoy)),
+        )
+        for size in SIZES
+    ),
+    Scenario(words=("scale",), results=(_SLOW_START,), runs={"rosterd": _in_slow_start}),
 )

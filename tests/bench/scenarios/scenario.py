@@ -7,6 +7,7 @@ day.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,11 +15,13 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic, WebFarm
 from tests.bench.cluster import Cluster, Node
+from tests.bench.contenders import CONTENDERS
+from tests.bench.programs import Missing
 from tests.bench.samples import failures
 from tests.bench.waiting import until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from pathlib import Path
 
     from tests.bench.contenders.contender import Contender
@@ -55,17 +58,33 @@ class Bench:
         return self.directory / str(self._used)
 
 
+Run = Callable[[Bench], Results]
+
+
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The name of a scenario, its function for one contender, and the reasons for which contenders are left out.
+    """The name of a scenario, its function for each contender, and the reasons for which some are left out.
 
     A run may have several results, named in `results`. Each name starts with one of `words`, which select them.
     """
 
     words: tuple[str, ...]
     results: tuple[str, ...]
-    run: Callable[[Bench, type[Contender]], Results]
+    runs: Mapping[str, Run]
     without: Mapping[str, str] = field(default_factory=dict)
+
+
+def for_each(
+    run: Callable[[Bench, type[Contender]], Results], contender_types: Iterable[type[Contender]] = CONTENDERS
+) -> dict[str, Run]:
+    """Return the runs of a function that measures any of these contenders."""
+
+    def if_installed(contender_type: type[Contender], bench: Bench) -> Results:
+        if reason := contender_type.missing():
+            raise Missing(reason)
+        return run(bench, contender_type)
+
+    return {contender_type.name: partial(if_installed, contender_type) for contender_type in contender_types}
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""template: the template is edited 25 times under 3,000 requests a second, and each edit needs a reload.
+"""template: the template is edited 15 times under 3,000 requests a second, and each edit needs a reload.
 
 There is an edit every 0.8 s. `edit_p50_s` is the time from the edit until a new worker serves.
 """
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from tests.bench.children import Traffic, wait_for_answers
 from tests.bench.figures import Figures, of_requests, send_lag, spread
-from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, log_failures, placed
+from tests.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, for_each, log_failures, placed
 from tests.bench.waiting import until, wait_until
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def _edit(contender: Contender, number: int) -> float:
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
     """Edit the template repeatedly."""
-    edits = bench.of(25, 3)
+    edits = bench.of(15, 3)
     took: list[float] = []
     with cluster_of(bench, _SERVERS) as (cluster, nodes), placed(bench, contender_type, cluster, nodes) as contender:
         reloads = contender.reloads()
@@ -68,7 +68,7 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
 SCENARIO = Scenario(
     words=("template",),
     results=("template",),
-    run=run,
+    runs=for_each(run),
     without={
         "rosterd_reload": "an edit of the template is a reload for rosterd in any case",
         "envoy": "it never reloads: its listeners and routes come over the wire as its servers do",
