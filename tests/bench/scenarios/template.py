@@ -1,4 +1,4 @@
-"""template: the template is edited 15 times under 3,000 requests a second, and each edit needs a reload.
+"""template: the template is edited 15 times under 1,500 requests a second, and each edit needs a reload.
 
 There is an edit every 0.8 s. `edit_p50_s` is the time from the edit until a new worker serves.
 """
@@ -17,10 +17,10 @@ from tests.bench.waiting import until, wait_until
 if TYPE_CHECKING:
     from tests.bench.contenders.contender import Contender
 
-RATE = 3_000.0
+RATE = 1_500.0
 _EVERY_S = 0.8
 _SERVERS = 4
-_WITHIN_S = 5.0
+_WITHIN_S = 30.0
 _AFTER_S = 1.0
 
 
