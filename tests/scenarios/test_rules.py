@@ -101,7 +101,8 @@ def test_service_that_moves_under_a_block_with_rules_is_closed_until_the_reload_
 @pytest.fixture
 def pair(tmp_path):
     services = [{"name": "nodes", "allow": ["127.0.0.0/8"]}, {"name": "other", "hosts": ["other.test"]}]
-    with configured(tmp_path / "1", services=services) as one, configured(tmp_path / "2", services=services) as two:
+    keys = {"services": services, "reload": {"file_debounce_s": 300, "file_max_delay_s": 300}}
+    with configured(tmp_path / "1", **keys) as one, configured(tmp_path / "2", **keys) as two:
         one.start()
         two.start()
         yield one, two
@@ -109,8 +110,9 @@ def pair(tmp_path):
 
 def test_maintenance_reaches_every_balancer_without_a_reload_and_lasts(pair):
     one, two = pair
-    web = one.add_web()
-    one.wait_served(web)
+    one.add_web()
+    wait_status(one, 200)
+    wait_status(one, 200, "", "other.test")
     worker = one.running().pid
     assert one.daemon.command("maint", "--service", "nodes").returncode == 0
     status, _, headers = one.get()
@@ -118,7 +120,7 @@ def test_maintenance_reaches_every_balancer_without_a_reload_and_lasts(pair):
     assert one.running().pid == worker
     assert [each["maintenance"] for each in one.daemon.status()["services"]] == [True, False]
     assert "rosterd ready --service nodes" in one.daemon.command("explain", "/").stdout
-    assert one.daemon.command("plan").returncode == 0
+    one.until(lambda: one.daemon.command("plan").returncode == 0, "the file to have the map's new entries")
 
     one.write_settings({"proxy": {"client_timeout_s": 59}})
     one.wait_other_worker(worker)

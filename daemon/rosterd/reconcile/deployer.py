@@ -275,9 +275,11 @@ class ConfigDeployer:
         return is_same
 
     def _changes_services(self, desired: Desired) -> bool:
-        """Such a write cannot wait: a restarted daemon learns from the file which services HAProxy has."""
-        installed = self._installed
-        return installed is not None and installed.lines.keys() != desired.lines.keys()
+        """Such a write cannot wait: `plan` and a restarted daemon learn HAProxy's services and map from the file."""
+        if (installed := self._installed) is None:
+            return False
+        old, new = (each.contents and each.contents.hosts for each in (installed, desired))
+        return installed.lines.keys() != desired.lines.keys() or (old is not new and old != new)
 
     # --- reloads ---------------------------------------------------------------------------------------------------
 
