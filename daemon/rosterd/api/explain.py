@@ -279,7 +279,9 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.up:
         others = _OTHER_SETTINGS.get(seen.check_failure, "")
         remedy = f"{target}if the server is healthy, change {others}{_check_source(report, service)}"
-        if seen.check_failure is CheckFailure.REFUSED and not _has_check_port(report, service):
+        if seen.check_failure is CheckFailure.REFUSED and report.view and report.view.has_answered(service, seen.name):
+            remedy = "it has passed this check before: see whether the application has stopped, and read its log"
+        elif seen.check_failure is CheckFailure.REFUSED and not _has_check_port(report, service):
             remedy = server_remedies.when_refused(report.table.entries[seen.name].subject, service, seen.port) or remedy
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
     return _passes("check", "passing", setting="services.check", service=service)
