@@ -363,4 +363,4 @@ def test_remedy_for_a_refused_connection_names_the_source_of_the_port(tags, word
 def test_server_that_has_passed_before_is_not_told_to_change_its_port():
     before = report(WEB, runs={"web-1": DOWN})
     stopped = replace(before, view=replace(before.view, answered={("nodes", "web-1")}))
-    assert ["0.0.0.0" in explanation(each, "web-1")["reason"] for each in (before, stopped)] == [True, False]
+    assert ["on 0.0.0.0" in explanation(each, "web-1")["reason"] for each in (before, stopped)] == [True, False]
