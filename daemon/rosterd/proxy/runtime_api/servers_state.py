@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from operator import itemgetter
+from typing import Any, TypeAlias
 
 from rosterd.model import Address, AdminState, AgentCheck, RunningServer
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.proxy.runtime_api.responses import Recent, check_ending, garbled, number, read_address
+from rosterd.proxy.runtime_api.responses import check_ending, garbled, number, read_address
 from rosterd.proxy.runtime_api.stats import check_failure
 
 BACKEND_ID = "be_id"
@@ -20,59 +24,65 @@ CHECK = "srv_check_state"
 NOT_CHECKED_YET = frozenset({"0", "1", "2"})
 """Values of `STATUS` before the first check has ended: unknown, initializing, started. Others stay during a check."""
 
-_UNKNOWN, _PASSED = "0", "3"
-_RUNS, _RESTS = "7", "6"
-"""Values of `CHECK` for an enabled check that runs, and for one that waits for its next time."""
+_RUNS = "7"
+"""The value of `CHECK` for an enabled check that runs."""
+
+_VOLATILE = (BACKEND_ID, AGE)
+"""Columns that change although their server does not: a new service shifts the ids."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Response:
-    """The normalized rows of a response, and their servers."""
+class ServersState:
+    """The servers by backend and name, and the names of those whose check is running. No backend is empty."""
 
-    rows: Sequence[str] = ()
     backends: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
+    checking: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
-class StateRows:
-    """Parses only the rows that changed since the previous response; `parse` returns a row's backend and server.
+_Row: TypeAlias = tuple[str, RunningServer, bool]
+"""Backend, server, and whether its check is running."""
 
-    Unchanged rows give the same objects, and mappings share their entries, so later comparisons cost little.
+
+class _StateRows:
+    """Parses only the rows that changed since the previous response.
+
+    Unchanged servers are the same objects, and mappings share their entries, so later comparisons cost little.
     Thread-safe, because the previous response is replaced as one value.
     """
 
-    def __init__(self, columns: Sequence[str], parse: Callable[[str], tuple[str, RunningServer]]) -> None:
-        self._age, self._status, self._result, self._check = map(columns.index, (AGE, STATUS, RESULT, CHECK))
-        self._id = columns.index(BACKEND_ID) if BACKEND_ID in columns else self._age
-        self._last = max(self._id, self._age, self._status, self._result, self._check)
-        self._parsed = Recent(parse)
-        self._previous = _Response()
+    def __init__(self, header: Sequence[str]) -> None:
+        self._header = header
+        self._columns = [name for name in header if name not in _VOLATILE]
+        head = header[: 1 + max(place for place, name in enumerate(header) if name in _VOLATILE)]
+        words = "".join(")[^ ]*+ (" if name in _VOLATILE else "[^ ]*+ " for name in head)
+        self._lasting_parts = re.compile(f"\n({words}.*)").findall
+        self._previous = dict[str, _Row](), ServersState()
 
-    def backends(self, lines: Sequence[str]) -> Mapping[str, Mapping[str, RunningServer]]:
-        """Return the servers by backend and name."""
-        last = self._previous
-        rows = [self._normalized(line) for line in lines]
-        if rows != last.rows:
-            found: dict[str, dict[str, RunningServer]] = {}
-            for service, server in self._parsed.results(rows):
-                found.setdefault(service, {})[server.name] = server
-            backends = {name: _sharing(last.backends.get(name, {}), servers) for name, servers in found.items()}
-            self._previous = _Response(rows, backends)
-            return backends
-        return last.backends
+    def state(self, body: str) -> ServersState:
+        """Parse rows that each follow a newline."""
+        known, last = self._previous
+        texts = list(map("".join, self._lasting_parts(body)))
+        if len(texts) != body.count("\n"):
+            for line in filter(None, body.split("\n")):
+                _state_row(self._header, line)  # raises for a short one
+        if texts == list(known):
+            return last
+        rows = [known.get(text) or self._row(text, last) for text in texts]
+        found, checking = defaultdict[str, dict[str, RunningServer]](dict), dict[str, list[str]]()
+        for service, server, is_checking in rows:
+            found[service][server.name] = server
+            if is_checking:
+                checking.setdefault(service, []).append(server.name)
+        backends = {name: _sharing(last.backends.get(name, {}), servers) for name, servers in found.items()}
+        state = ServersState(backends if changed_keys(last.backends, backends) else last.backends, checking)
+        self._previous = dict(zip(texts, rows, strict=True)), state
+        return state
 
-    def _normalized(self, line: str) -> str:
-        """Blank out the row's age, that a repeated check is running, and the id that a new service shifts."""
-        words = line.split(" ", self._last + 1)
-        if len(words) <= self._last:
-            return line  # the parser refuses it
-        words[self._age] = words[self._id] = "0"
-        if (
-            words[self._check] == _RUNS
-            and words[self._result] == _UNKNOWN
-            and words[self._status] not in NOT_CHECKED_YET
-        ):
-            words[self._check], words[self._result] = _RESTS, _PASSED
-        return " ".join(words)
+    def _row(self, text: str, last: ServersState) -> _Row:
+        row = _state_row(self._columns, text)
+        service, server = row["be_name"], _server(row)
+        before = last.backends.get(service, {}).get(server.name)
+        return service, before if before and before == server else server, row[CHECK] == _RUNS
 
 
 def _sharing(last: Mapping[str, RunningServer], servers: Mapping[str, RunningServer]) -> Mapping[str, RunningServer]:
@@ -85,7 +95,9 @@ SHOW_SERVERS = "show servers state"
 
 _number = partial(number, SHOW_SERVERS)
 
-_STATE_FORMAT = "1"
+_HEAD = re.compile(r"\n*1\n+# (.*)")
+"""The version of the format, and the names of the columns."""
+
 _STATE_COLUMNS = (
     AGE,
     "be_name",
@@ -163,31 +175,19 @@ class HealthRow:
     ignores_check: bool = False
 
 
+def parse_state(text: str) -> ServersState:
+    header, body = _state_table(text, _STATE_COLUMNS)
+    return _known_rows(header).state(body)
+
+
 def parse_servers_state(text: str) -> Mapping[str, Mapping[str, RunningServer]]:
-    """Return the servers by backend and name; backends without servers are absent. Cached by `StateRows`."""
-    header, lines = _state_table(text, _STATE_COLUMNS)
-    return _known_rows(tuple(header)).backends(lines)
-
-
-def checks_under_way(text: str) -> Mapping[str, Sequence[str]]:
-    """Return the servers whose check is running, by backend. `StateRows` hides this, since it differs in each poll."""
-    header, lines = _state_table(text, _STATE_COLUMNS)
-    found: dict[str, list[str]] = {}
-    for line in lines:
-        if f" {_RUNS} " in line and (row := _state_row(header, line))[CHECK] == _RUNS:
-            found.setdefault(row["be_name"], []).append(row["srv_name"])
-    return found
+    return parse_state(text).backends
 
 
 @lru_cache(maxsize=1)
-def _known_rows(columns: Sequence[str]) -> StateRows:
+def _known_rows(header: Sequence[str]) -> _StateRows:
     """Return the process-wide cache for responses with these columns."""
-
-    def parsed(line: str) -> tuple[str, RunningServer]:
-        row = _state_row(columns, line)
-        return row["be_name"], _server(row)
-
-    return StateRows(columns, parsed)
+    return _StateRows(header)
 
 
 def health_rows(text: str) -> Iterator[HealthRow]:
@@ -195,10 +195,10 @@ def health_rows(text: str) -> Iterator[HealthRow]:
 
     The other rows, possibly thousands, are skipped after reading four columns.
     """
-    header, lines = _state_table(text, _HEALTH_COLUMNS)
+    header, body = _state_table(text, _HEALTH_COLUMNS)
     state, admin, weight, check = map(header.index, ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK))
     last = max(state, admin, weight, check)
-    for line in lines:
+    for line in filter(None, body.split("\n")):
         words = line.split(" ", last + 1)
         is_in = words[last:] and words[state] in _UP_TEXTS and words[admin] == "0" != words[weight]
         if is_in and words[check] != _CHECK_OFF_TEXT:
@@ -209,16 +209,16 @@ def health_rows(text: str) -> Iterator[HealthRow]:
             yield _health(row)
 
 
-def _state_table(text: str, columns: Iterable[str]) -> tuple[list[str], list[str]]:
-    """Return the names of the columns, and the lines below them."""
+def _state_table(text: str, columns: Iterable[str]) -> tuple[tuple[str, ...], str]:
+    """Return the names of the columns, and the rows below them, each after a newline."""
     check_ending(SHOW_SERVERS, text)
-    lines = [line for line in text.splitlines() if line]
-    if len(lines) < 2 or lines[0] != _STATE_FORMAT or not lines[1].startswith("# "):
-        raise garbled(SHOW_SERVERS, "\n".join(lines[:2]))
-    header = lines[1][2:].split(" ")
+    head = _HEAD.match(text)
+    if head is None:
+        raise garbled(SHOW_SERVERS, "\n".join(text.lstrip("\n").split("\n", 2)[:2]))
+    header = tuple(head[1].split(" "))
     if not set(columns) <= set(header):
-        raise garbled(SHOW_SERVERS, lines[1])
-    return header, lines[2:]
+        raise garbled(SHOW_SERVERS, f"# {head[1]}")
+    return header, text[head.end() :].rstrip("\n")
 
 
 def _state_row(header: Sequence[str], line: str) -> Mapping[str, str]:
@@ -253,44 +253,55 @@ def _health(row: Mapping[str, str]) -> HealthRow:
 
 
 def _server(row: Mapping[str, str]) -> RunningServer:
-    check_state = _number(row["srv_check_state"])
-    has_check = bool(check_state & (_CHECK_CONFIGURED | _CHECK_ENABLED))
-    result = _number(row["srv_check_result"])
-    op_state = _number(row["srv_op_state"])
-    # A check with a result that still runs has not changed its server yet: 3.2 and newer show that moment for one that
-    # fails, and all versions for the first one that passes.
-    is_to_come = result == _CHECK_FAILED or (result == _CHECK_PASSED and op_state == _STOPPING)
-    is_open = result == _CHECK_UNKNOWN or (is_to_come and bool(check_state & _CHECK_UNDER_WAY))
-    agent = _agent(_number(row["srv_agent_state"]))
-    admin_bits = _number(row["srv_admin_state"])
-    out_by_tracked = _admin_state(admin_bits & _TRACKED_BITS)
-    state, out_by_agent = _states(admin_bits & ~_TRACKED_BITS, agent)
-    weight, initial_weight = _number(row["srv_uweight"]), _number(row["srv_iweight"])
-    if agent is AgentCheck.ON and weight == 0 < initial_weight and out_by_agent is AdminState.READY:
-        out_by_agent = AdminState.DRAIN  # the agent's answer is 0%, or a percentage that rounds to 0
-    failure = check_failure(_number(row["srv_check_status"]))
-    only_check_decides = bool(check_state & _CHECK_ENABLED) and agent is AgentCheck.NONE and state is AdminState.READY
     return RunningServer(
         name=row["srv_name"],
         id=_number(row["srv_id"]),
         address=_address(row["srv_addr"]),
         port=_number(row["srv_port"]),
-        weight=initial_weight if agent is AgentCheck.ON else weight,
-        state=state,
-        up=op_state in _UP_STATES and out_by_agent is out_by_tracked is AdminState.READY,
-        checked=not (has_check and is_open),
-        checking=is_open and bool(check_state & _CHECK_UNDER_WAY),
-        check_off=has_check and not check_state & _CHECK_ENABLED,
-        agent=agent,
-        initial_weight=0 if agent is AgentCheck.NONE else initial_weight,
-        out_by_agent=out_by_agent,
-        out_by_tracked=out_by_tracked,
-        stopping=op_state == _STOPPING,
-        disabled_in_file=state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
-        check_failure=failure,
-        rising=op_state == _STOPPED and only_check_decides and not failure,
-        unresolved=bool(admin_bits & _UNRESOLVED),
+        **_condition(_condition_words(row)),
     )
+
+
+_condition_words = itemgetter(
+    "srv_op_state", "srv_admin_state", "srv_uweight", "srv_iweight", STATUS, RESULT, CHECK, "srv_agent_state"
+)
+
+
+@lru_cache(maxsize=256)  # thousands of servers are in a few conditions
+def _condition(words: tuple[str, ...]) -> Mapping[str, Any]:
+    """Return the fields of a `RunningServer` that follow from its weights, states and checks."""
+    op_state, admin_bits, weight, initial_weight, status, result, check_state, agent_state = map(_number, words)
+    if str(check_state) == _RUNS and result == _CHECK_UNKNOWN and str(status) not in NOT_CHECKED_YET:
+        check_state, result = check_state & ~_CHECK_UNDER_WAY, _CHECK_PASSED  # a repeated check is no change
+    has_check = bool(check_state & (_CHECK_CONFIGURED | _CHECK_ENABLED))
+    # A check with a result that still runs has not changed its server yet: 3.2 and newer show that moment for one that
+    # fails, and all versions for the first one that passes.
+    is_to_come = result == _CHECK_FAILED or (result == _CHECK_PASSED and op_state == _STOPPING)
+    is_open = result == _CHECK_UNKNOWN or (is_to_come and bool(check_state & _CHECK_UNDER_WAY))
+    agent = _agent(agent_state)
+    out_by_tracked = _admin_state(admin_bits & _TRACKED_BITS)
+    state, out_by_agent = _states(admin_bits & ~_TRACKED_BITS, agent)
+    if agent is AgentCheck.ON and weight == 0 < initial_weight and out_by_agent is AdminState.READY:
+        out_by_agent = AdminState.DRAIN  # the agent's answer is 0%, or a percentage that rounds to 0
+    failure = check_failure(status)
+    only_check_decides = bool(check_state & _CHECK_ENABLED) and agent is AgentCheck.NONE and state is AdminState.READY
+    return {
+        "weight": initial_weight if agent is AgentCheck.ON else weight,
+        "state": state,
+        "up": op_state in _UP_STATES and out_by_agent is out_by_tracked is AdminState.READY,
+        "checked": not (has_check and is_open),
+        "checking": is_open and bool(check_state & _CHECK_UNDER_WAY),
+        "check_off": has_check and not check_state & _CHECK_ENABLED,
+        "agent": agent,
+        "initial_weight": 0 if agent is AgentCheck.NONE else initial_weight,
+        "out_by_agent": out_by_agent,
+        "out_by_tracked": out_by_tracked,
+        "stopping": op_state == _STOPPING,
+        "disabled_in_file": state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
+        "check_failure": failure,
+        "rising": op_state == _STOPPED and only_check_decides and not failure,
+        "unresolved": bool(admin_bits & _UNRESOLVED),
+    }
 
 
 def _agent(bits: int) -> AgentCheck:

@@ -26,7 +26,7 @@ from rosterd.model import (
 from rosterd.model.layered import with_changes
 from rosterd.model.running import CheckFailure
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line, number, read_address
-from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, checks_under_way, parse_servers_state
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_state
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, SHOW_SERVER_STAT, parse_sessions
 
 SHOW_INFO = "show info"
@@ -71,15 +71,15 @@ def parse_observation(text: str) -> Running:
         raise garbled(OBSERVE, last_line(text))
     servers_text, blank, stat_text = rest.lstrip("\n").partition("\n\n")
     servers_text += blank
-    info = parse_info(info_text)
+    info, state = parse_info(info_text), parse_state(servers_text)
     return Running(
         version=info.version,
         pid=info.pid,
         structure=structure_of(info),
-        backends=parse_servers_state(servers_text),
+        backends=state.backends,
         sessions=parse_sessions(stat_text) if stat_text.strip() else {},
         stopping=info.stopping,
-        checking=checks_under_way(servers_text),
+        checking=state.checking,
     )
 
 

@@ -20,7 +20,7 @@ from rosterd.proxy.runtime_api.master import (
     parse_proc,
     parse_reload,
 )
-from rosterd.proxy.runtime_api.servers_state import parse_servers_state
+from rosterd.proxy.runtime_api.servers_state import parse_servers_state, parse_state
 from rosterd.proxy.runtime_api.worker import parse_info, parse_observation
 
 FIXTURES = Path(__file__).parents[3] / "fixtures" / "haproxy"
@@ -148,6 +148,23 @@ class TestServersState:
         )
         assert all(each is first for each in later)
         assert (changed.weight, back) == (20, first)
+
+    def test_running_checks_are_listed_whichever_rows_are_known(self) -> None:
+        rests = {"srv_check_status": "15", "srv_check_result": "3", "srv_check_state": "6", "srv_id": "7"}
+        runs = {**rests, "srv_check_result": "0", "srv_check_state": "7"}
+        polls = (rests, runs), (rests, runs), (runs, runs), (runs, rests), (rests, rests)
+        tables = (state_table({**one, "srv_name": "a"}, {**other, "srv_name": "b"}) for one, other in polls)
+        found = [parse_state(table).checking.get("0") for table in tables]
+        assert found == [["b"], ["b"], ["a", "b"], ["a"], None]
+
+    @pytest.mark.parametrize("place", [2, 3, 4])
+    def test_short_row_is_refused_beside_known_ones(self, place: int) -> None:
+        table = state_table({"srv_name": "a"}, {"srv_name": "b"})
+        parse_state(table)
+        lines = table.split("\n")
+        lines.insert(place, "1 short")
+        with pytest.raises(ProxyGarbled, match="short'"):
+            parse_state("\n".join(lines))
 
     def test_server_is_unchanged_while_a_later_check_runs(self) -> None:
         """During a later check HAProxy has the last status but no result; during the first check it has neither."""
