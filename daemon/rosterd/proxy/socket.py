@@ -29,8 +29,13 @@ MAX_ANSWER = 64 * 1024 * 1024
 LONG_ANSWER = 32 * 1024
 """Bytes from which on a response counts as long, such as one about more than 200 servers."""
 
-REST_S = 0.005
-"""Time between two pieces of a long response. HAProxy writes 16 kB at a time, and each piece would wake the process."""
+REST_S = 0.001
+"""Time between two pieces of a long response. HAProxy writes 16 kB at a time, and each piece would wake the process.
+
+In this time it about fills the socket's buffer. A longer rest would make it wait, and the reconcile pass with it.
+"""
+
+TAKE_EVERY_S = 0.005
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +60,7 @@ class HAProxySocket:
         Raises `ProxyUnreachable` as `ask` does, and what `take` raises.
         """
         async with self._exchange(_Request(line)) as exchange:
-            while not (await asyncio.wait({exchange.response}, timeout=REST_S))[0]:
+            while not (await asyncio.wait({exchange.response}, timeout=TAKE_EVERY_S))[0]:
                 if lines := exchange.take_lines():
                     take(_decoded(lines))
             take(_decoded(await exchange.response))

@@ -42,7 +42,7 @@ EFFECT_POLL_GROWTH = 1.5
 MIN_PAUSE_FACTOR = 2.0
 """The pause between two polls is at least this many times the duration of the last one of its kind."""
 
-MAX_IDLE_SHARE = 0.02
+MAX_IDLE_SHARE = 0.01
 MAX_FULL_POLL_S = 5.0
 """Routine full polls take at most this share of the time, but come at least this often."""
 

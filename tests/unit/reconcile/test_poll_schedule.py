@@ -57,7 +57,7 @@ def test_first_look_is_due_at_once_and_reads_all_servers() -> None:
     [
         pytest.param(MANY, 5.0, 0.001, 5.0, id="the interval of the settings"),
         pytest.param(MANY, 0.01, 0.0, 0.01, id="a short interval"),
-        pytest.param(MANY, 1.0, 0.05, 3.0, id="a slow look takes a share of the time"),
+        pytest.param(MANY, 1.0, 0.025, 3.0, id="a slow look takes a share of the time"),
         pytest.param(MANY, 1.0, 0.5, 5.0, id="a very slow look has a maximum wait"),
         pytest.param(MANY, 9.0, 0.5, 9.0, id="a very slow look, and a longer interval in the settings"),
         pytest.param(None, 5.0, 0.5, 0.25, id="HAProxy does not answer"),
@@ -139,7 +139,7 @@ def test_interval_of_looks_for_an_effect_is_reset_by_each_change() -> None:
 
 @pytest.mark.parametrize(
     ("found", "took_s", "wait_s"),
-    [(MANY, 0.0, 1.0), (MANY, 0.04, 2.0), (MANY, 1.0, 5.0), (FEW, 0.04, 1.0), (None, 0.04, 1.0)],
+    [(MANY, 0.0, 1.0), (MANY, 0.02, 2.0), (MANY, 1.0, 5.0), (FEW, 0.04, 1.0), (None, 0.04, 1.0)],
 )
 def test_quiet_look_at_many_servers_takes_a_small_share_of_the_time(
     found: Running | None, took_s: float, wait_s: float
