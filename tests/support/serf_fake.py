@@ -11,13 +11,14 @@ from __future__ import annotations
 import asyncio
 import re
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, Self
 
 import msgpack
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Collection, Iterable, Mapping
 
 EVENT_QUIET_S: Final = 1.0
 EVENT_DELAY_S: Final = 3.0
@@ -44,7 +45,7 @@ EVENT_OF: Final = {
 Body = dict[str, object]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class FakeMember:
     """One row of the table; a lone surrogate in its text becomes the byte it stands for (surrogateescape)."""
 
@@ -65,6 +66,21 @@ class FakeMember:
             **dict.fromkeys(("ProtocolMin", "ProtocolMax", "ProtocolCur"), 2),
             **dict.fromkeys(("DelegateMin", "DelegateMax", "DelegateCur"), 5),
         }
+
+    @cached_property
+    def encoded(self) -> bytes:
+        """The row's bytes. Encoding 10,000 for each reply would take several times as long as Serf does."""
+        return _encoded(self.packed())
+
+
+def _encoded(value: object) -> bytes:
+    return bytes(msgpack.packb(value, unicode_errors="surrogateescape"))
+
+
+def _encoded_table(members: Collection[FakeMember]) -> bytes:
+    packer = msgpack.Packer()
+    head = packer.pack_map_header(1), packer.pack("Members"), packer.pack_array_header(len(members))
+    return b"".join((*head, *(each.encoded for each in members)))
 
 
 def many_members(count: int) -> list[FakeMember]:
@@ -364,7 +380,7 @@ class _Line:
             case "stats":
                 self._send(seq, "", self._agent.stats())
             case "members":
-                self._send(seq, "", {"Members": [member.packed() for member in self._agent.members.values()]})
+                self._send(seq, "", _encoded_table(self._agent.members.values()))
             case "members-filtered":
                 try:
                     found = [each.packed() for each in _matching(self._agent.members.values(), body)]
@@ -445,9 +461,8 @@ class _Line:
         for kind in ("ack", "done"):  # an agent may send hundreds of such acks before the end
             asyncio.get_running_loop().call_later(nanoseconds / 1e9, self._send, seq, "", {"Type": kind, **no_sender})
 
-    def _send(self, seq: int, error: str, body: Body | None = None) -> None:
-        packer = msgpack.Packer(unicode_errors="surrogateescape")
-        data: bytes = packer.pack({"Error": error, "Seq": seq})
+    def _send(self, seq: int, error: str, body: Body | bytes | None = None) -> None:
+        data = _encoded({"Error": error, "Seq": seq})
         if body is not None:
-            data += packer.pack(body)
+            data += body if isinstance(body, bytes) else _encoded(body)
         self.writer.write(data if self._agent.garble is None else self._agent.garble(data))
