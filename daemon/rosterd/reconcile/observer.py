@@ -93,8 +93,11 @@ class AgentListener:
 
     def addresses_read(self, addresses: frozenset[Address]) -> None:
         """Take this machine's addresses: a member at one of them may claim a port that the balancer listens on."""
-        self._agent.machine = addresses
-        self._wake("machine")
+        # All members are decided again after a change. Each container adds a link-local address, which no server has.
+        usable = frozenset(each for each in addresses if not each.is_link_local)
+        if usable != self._agent.machine:
+            self._agent.machine = usable
+            self._wake("machine")
 
 
 class PollSchedule:

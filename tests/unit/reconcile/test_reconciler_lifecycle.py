@@ -288,6 +288,17 @@ async def test_member_at_an_address_of_this_machine_does_not_take_the_balancers_
     assert [barred.name for barred in decision.exclusions] == ["web-2"]
 
 
+async def test_link_local_address_of_a_new_container_causes_no_decision(loop: Loop) -> None:
+    loop.members(record("web-1"))
+    loop.reconciler.agent_listener.addresses_read(frozenset({ip_address("10.0.0.2")}))
+    await loop.turns(5)
+    before = loop.report().decision
+    loop.reconciler.agent_listener.addresses_read(frozenset(map(ip_address, ("10.0.0.2", "fe80::1"))))
+    await loop.turns(1)
+    assert before is not None
+    assert loop.report().decision is before
+
+
 async def test_next_turn_is_due_at_the_earliest_deadline(loop: Loop) -> None:
     """There are deadlines for the next look at HAProxy, stale members, a shelved candidate, a reload and the file."""
     await loop.turns(3)
