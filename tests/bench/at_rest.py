@@ -31,14 +31,16 @@ _OF_TRAFFIC = {"status", "part", "page"}
 """Answers with HAProxy's figures for each server, which the daemon caches for a while."""
 
 COMMANDS = (("status",), ("plan",), ("version",))
-_SETTLE_S = 3
+_SETTLE_S = 6
+"""The first full poll after a start reads every server again, and must not count as idle use."""
 
 
 def idle(place: Place) -> tuple[float, Figures]:
     """Return the share of a core that the idle daemon uses, and the figures of the idle balancer."""
     process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(7, 1)
     proxies = [psutil.Process(pid) for pid in place.cluster.haproxy.workers()]
-    time.sleep(place.bench.of(_SETTLE_S, 1))
+    time.sleep(place.bench.of(_SETTLE_S, 0))
+    place.settle()
 
     def read() -> tuple[float, int, float]:
         of_proxies = sum(sum(proxy.cpu_times()[:2]) for proxy in proxies)

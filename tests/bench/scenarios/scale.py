@@ -108,7 +108,6 @@ def _in_slow_start(bench: Bench) -> Results:
         nodes = place.cluster.new_web_servers(bench.of(SIZES[-1], _QUICK_SIZE))
         place.cluster.agent.join(*nodes)
         until_all_serve(place, nodes)
-        place.settle()
         idle_share, _ = idle(place)
         to_zero = partial(place.change_weight, weight=0)
         return {_SLOW_START: place.one_by_one("slow_start", place.cluster.addresses, to_zero, idle_share)}

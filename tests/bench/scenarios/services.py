@@ -111,7 +111,6 @@ def _among(size: int, bench: Bench) -> Results:
         cluster.daemon.start_both()
         figures: Figures = {"cold_start_s": rounded(time.monotonic() - begin)}
         if size == SIZES[-1]:
-            place.settle()
             idle_share, at_rest = idle(place)
             figures |= at_rest | _single_changes(place, services, idle_share)
             figures |= dict(answers(place)) | dict(commands(place, [("status",)]))
