@@ -6,12 +6,14 @@ import json
 import os
 import subprocess
 from contextlib import contextmanager
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from tests.bench import programs
 from tests.bench.children import WEB_PORT
 from tests.bench.contenders.contender import end, replace
 from tests.bench.waiting import until
+from tests.support.authority import authority
 from tests.support.loopback import is_free
 
 if TYPE_CHECKING:
@@ -48,18 +50,24 @@ def listening(target: tuple[str, int], command: Sequence[str], directory: Path) 
 
 
 def write_traefik_routes(directory: Path, routes: Mapping[str, Sequence[str]], certificate: Path | None = None) -> None:
-    """Write the file that Traefik watches, with a service for each rule and its servers."""
+    """Write the file that Traefik watches, with a service for each rule and its servers. With a certificate: HTTPS."""
     routers: dict[str, object] = {}
     services: dict[str, object] = {}
     for number, (rule, servers) in enumerate(routes.items()):
         name = f"site{number}"
         routers[name] = {"rule": rule, "service": name} | ({"tls": {}} if certificate else {})
         services[name] = {"loadBalancer": {"servers": [{"url": f"http://{each}:{WEB_PORT}"} for each in servers]}}
-    config: dict[str, object] = {"http": {"routers": routers, "services": services}}
-    if certificate:
-        files = dict.fromkeys(("certFile", "keyFile"), str(certificate))
-        config["tls"] = {"stores": {"default": {"defaultCertificate": files}}}
+    # Without a default certificate, Traefik generates an RSA key at each change, which takes a tenth of a second.
+    default = dict.fromkeys(("certFile", "keyFile"), str(certificate) if certificate else _any_certificate())
+    http = {"http": {"routers": routers, "services": services}} if routes else {}
+    config = http | {"tls": {"stores": {"default": {"defaultCertificate": default}}}}
     replace(directory / "routes.yaml", json.dumps(config))
+
+
+@cache
+def _any_certificate() -> str:
+    """Return a certificate with its key. Traefik takes such a text in place of a file's name."""
+    return authority().issue("default.example.org").bundle.decode()
 
 
 def traefik(directory: Path, target: tuple[str, int], prefix: Sequence[str] = ()) -> AbstractContextManager[int]:

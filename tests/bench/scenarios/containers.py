@@ -20,7 +20,7 @@ from compose.containers.images import make_images
 from compose.waiting import ask_until
 from tests.bench import programs
 from tests.bench.figures import Figures, median, rounded, spread
-from tests.bench.peers import TRAEFIK_OPTIONS
+from tests.bench.peers import TRAEFIK_OPTIONS, write_traefik_routes
 from tests.bench.scenarios.scenario import Bench, Results, Scenario
 from tests.e2e.quick_start import COMPOSE_FILE, WITHIN_S, QuickStart, build, build_app, failed, request
 
@@ -31,6 +31,7 @@ APPS = ("fastapi", "node")
 _TRAEFIK_COMMAND = [
     *TRAEFIK_OPTIONS,
     "--providers.docker.exposedbydefault=false",
+    "--providers.file.filename=/routes.yaml",
     "--entrypoints.web.address=:80",
     "--serverstransport.forwardingtimeouts.dialtimeout=1s",  # by default, a retry may wait for 30 s
 ]
@@ -156,7 +157,8 @@ def _engine_with_images(log: Callable[[str], None]) -> Engine:
 def _traefik_project(folder: Path) -> Path:
     """Build Traefik's image, and return the Compose file."""
     shutil.copy(programs.traefik(), folder / "traefik")
-    (folder / "Dockerfile").write_text('FROM debian:trixie-slim\nCOPY traefik /\nENTRYPOINT ["/traefik"]\n')
+    write_traefik_routes(folder, {})  # for its default certificate
+    (folder / "Dockerfile").write_text('FROM debian:trixie-slim\nCOPY traefik routes.yaml /\nENTRYPOINT ["/traefik"]\n')
     build("rosterd-test-traefik", str(folder))
     file = folder / "traefik.yaml"
     file.write_text(_TRAEFIK, encoding="utf-8")
