@@ -34,6 +34,7 @@ _TRAEFIK_COMMAND = [
     "--providers.file.filename=/routes.yaml",
     "--entrypoints.web.address=:80",
     "--serverstransport.forwardingtimeouts.dialtimeout=1s",  # by default, a retry may wait for 30 s
+    "--entrypoints.web.transport.lifecycle.gracetimeout=1s",  # by default, a restart may refuse clients for 10 s
 ]
 _TRAEFIK = f"""\
 services:
