@@ -16,7 +16,7 @@ from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
-from rosterd.api.explain_rules import redirect_of, verdicts
+from rosterd.api.explain_rules import maintenance, redirect_of, verdicts
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -457,14 +457,16 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
     ]
     if canary and beside:
         stages.append(_passes("canary", f"{beside} serving", setting="services.canary_percent", service=canary))
+    closed = [_fails("rule", text, remedy=remedy, service=service) for _, text, remedy in maintenance(report, matched)]
+    reason = "" if is_enough else f"{serving} of its {len(entries)} members get traffic"
     return {
         "node": service,
         "what_if": what_if,
         "name": None,
         "reaches": [],
-        "gets_traffic": is_enough,
-        "reason": "" if is_enough else f"{serving} of its {len(entries)} members get traffic",
-        "stages": [_as_json(stage) for stage in stages],
+        "gets_traffic": is_enough and not closed,
+        "reason": _reason(closed) if closed else reason,
+        "stages": [_as_json(stage) for stage in (*closed, *stages)],
     }
 
 

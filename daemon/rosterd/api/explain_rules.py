@@ -39,6 +39,13 @@ def verdicts(
     yield from _rewrites(service)
 
 
+def maintenance(report: Report, service: ServiceSettings) -> Iterator[Verdict]:
+    if service.maintenance:
+        yield Verdict("maintenance", "503: in maintenance by the settings", "remove `maintenance = true`")
+    elif service.name in report.in_maintenance:
+        yield Verdict("maintenance", "503: in maintenance", f"run `rosterd ready --service {service.name}`")
+
+
 def _access(report: Report, service: ServiceSettings, client: Address | None) -> Iterator[Verdict]:
     if service.allow:
         networks = ", ".join(map(str, service.allow))
@@ -49,10 +56,7 @@ def _access(report: Report, service: ServiceSettings, client: Address | None) ->
             yield Verdict("allow", f"{address} is in {network}")
         else:
             yield Verdict("allow", f"403: {address} is in none of {networks}", "add its network to `allow`")
-    if service.maintenance:
-        yield Verdict("maintenance", "503: in maintenance by the settings", "remove `maintenance = true`")
-    elif service.name in report.in_maintenance:
-        yield Verdict("maintenance", "503: in maintenance", f"run `rosterd ready --service {service.name}`")
+    yield from maintenance(report, service)
     if service.rate_limit_per_s:
         yield Verdict("rate_limit_per_s", f"429 above {service.rate_limit_per_s:g} requests/s from one client")
     if file := service.basic_auth_file:

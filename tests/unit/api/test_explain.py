@@ -364,3 +364,10 @@ def test_server_that_has_passed_before_is_not_told_to_change_its_port():
     before = report(WEB, runs={"web-1": DOWN})
     stopped = replace(before, view=replace(before.view, answered={("nodes", "web-1")}))
     assert ["on 0.0.0.0" in explanation(each, "web-1")["reason"] for each in (before, stopped)] == [True, False]
+
+
+def test_service_in_maintenance_gets_no_traffic():
+    assert explanation(report(WEB), "nodes")["gets_traffic"]
+    answer = explanation(replace(report(WEB), in_maintenance=frozenset({"nodes"})), "nodes")
+    assert not answer["gets_traffic"]
+    assert "rosterd ready --service nodes" in answer["reason"]
