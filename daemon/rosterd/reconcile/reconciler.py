@@ -28,7 +28,7 @@ from rosterd.config.last_good import GoodTemplate
 from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
-from rosterd.members.table import balancers_of
+from rosterd.members.table import Table, balancers_of
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes
@@ -465,6 +465,8 @@ class Reconciler:
             self._notifier.ready()
             after_s = round(self._clock() - self._startup.began_at, 3)
             log.info("daemon.ready", servers=self.decider.server_count, after_s=after_s)
+            table = self.membership.table  # that of the outcome may be an earlier, equal one
+            await self._steps.run(partial(_indexes_of, table, outcome), len(table.entries))
 
     async def _prove(self, outcome: Outcome) -> None:
         if outcome.revision != self.rollout.last_good:
@@ -659,6 +661,11 @@ class Reconciler:
     @property
     def _stale_at(self) -> float | None:
         return self.agent.stale_at(self.rollout.last_good_or_candidate.settings.policy.stale_after_s)
+
+
+def _indexes_of(table: Table, outcome: Outcome) -> tuple[object, ...]:
+    """Build the cached indexes that incremental decisions update. Otherwise the first change would wait for that."""
+    return table.alive_at, outcome.decision.taken
 
 
 def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
