@@ -276,7 +276,7 @@ def _old_if_same(old: S | None, new: S) -> S:
 
 @once_for_each
 def _as_given(section: Section) -> str:
-    return section.model_dump_json(exclude_unset=True)
+    return repr(section.model_dump(exclude_unset=True))  # JSON would refuse a path that is not UTF-8
 
 
 def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:

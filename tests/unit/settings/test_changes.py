@@ -77,3 +77,8 @@ def test_edit_shares_only_the_services_that_are_written_alike():
     shared = sharing_unchanged(old, new)
     assert (shared, shared.model_fields_set) == (new, new.model_fields_set)
     assert [one is other for one, other in zip(old.services, shared.services, strict=False)] == [True] + [False] * 3
+
+
+def test_edit_shares_a_path_that_is_not_utf8():
+    old, new = (Settings(proxy={"state_dir": "/srv/\udcff"}) for _ in range(2))
+    assert sharing_unchanged(old, new).proxy is old.proxy
