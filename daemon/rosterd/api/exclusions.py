@@ -63,6 +63,13 @@ def declaration_errors_answer(report: Report) -> list[schema.DeclarationError]:
     ]
 
 
+def host_problems_answer(report: Report) -> list[schema.HostProblem]:
+    of_hosts_first = sorted(report.host_problems, key=lambda each: bool(each.container))
+    return [
+        {"host": each.host, "container": each.container, "reason": each.text} for each in of_hosts_first[:MAX_ERRORS]
+    ]
+
+
 def unused_tags_answer(report: Report) -> list[schema.UnusedTag]:
     found = islice(warnings_by_tag(report.unused_tags, report.table).items(), MAX_ERRORS)
     return [

@@ -49,6 +49,7 @@ DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "d
 ROLLED_BACK, RULES_DIFFER, UNFINISHED = "rolled back", "rules differ", "unfinished deploy"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 DECLARATION, UNUSED_TAG, REMOVED = "declaration", "unused tag", "removed"
+HOST, REFUSED = "host", "refused"
 
 OPEN_GOSSIP = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
@@ -74,7 +75,8 @@ class Trouble:
 def troubles_of(status: Json) -> tuple[Trouble, ...]:
     """Return all problems, the urgent ones first."""
     kinds: dict[str, list[Trouble]] = {}
-    for source in _of_balancer, _of_certificates, _of_services, _of_requests, _of_releases, _of_servers, _of_members:
+    of_sites = _of_certificates, _of_services, _of_requests, _of_releases, _of_servers, _of_members
+    for source in _of_balancer, _of_hosts, *of_sites:
         for trouble in source(status):
             kinds.setdefault(trouble.kind, []).append(trouble)
     found: list[Trouble] = []
@@ -103,6 +105,14 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
     yield from (Trouble(RULES_DIFFER, row["text"], urgent=True) for row in status.get("rule_differences", ()))
     if agent.get("admits_anyone"):
         yield Trouble(OPEN, OPEN_GOSSIP)
+
+
+def _of_hosts(status: Json) -> Iterator[Trouble]:
+    for row in status.get("host_problems", ()):
+        if row["container"]:
+            yield Trouble(REFUSED, f"{row['container']}@{row['host']}: {row['reason']}", urgent=True)
+        else:
+            yield Trouble(HOST, f"{row['host']}: {row['reason']}", urgent=True)
 
 
 def _of_certificates(status: Json) -> Iterator[Trouble]:
@@ -263,11 +273,23 @@ def health_of(status: Json) -> Headline:
     ):
         if found := list(filter(applies, services)):
             return Headline(many.format(len(found)) if found[1:] else one.format(found[0]["name"], **found[0]), mood)
+    if problems := status.get("host_problems"):
+        return _by_hosts(problems)
     if refused := status.get("declaration_errors"):
         return Headline(f"{counted(len(refused), 'declaration')} refused", Mood.WARN)
     if _lacks_certificate(status):
         return Headline("HTTPS has no valid certificate", Mood.WARN)
     return _by_servers(services)
+
+
+def _by_hosts(problems: Sequence[Json]) -> Headline:
+    hosts = {row["host"] for row in problems if not row["container"]}
+    if len(hosts) > 1:
+        return Headline(f"{len(hosts)} hosts have problems", Mood.WARN)
+    if hosts:
+        return Headline(f"host {hosts.pop()} has a problem", Mood.WARN)
+    containers = {(row["host"], row["container"]) for row in problems}
+    return Headline(f"{counted(len(containers), 'container')} refused", Mood.WARN)
 
 
 def _by_servers(services: Sequence[Json]) -> Headline:
@@ -375,6 +397,8 @@ REMEDIES: Mapping[str, Remedy] = {
     DAMPED: Remedy("a-server-is-damped", _EXPLAIN),
     QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
     DECLARATION: Remedy("a-declaration-is-refused", _EXPLAIN),
+    HOST: Remedy("a-host-has-a-problem", ""),
+    REFUSED: Remedy("a-container-is-refused", ""),
     UNUSED_TAG: Remedy("a-declaration-is-refused", _EXPLAIN),
     STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),
     DOWN: Remedy("a-server-is-down", _EXPLAIN),

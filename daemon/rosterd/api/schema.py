@@ -259,6 +259,17 @@ class Quarantined(TypedDict):
     """The invalid field, and why."""
 
 
+class HostProblem(TypedDict):
+    """A problem of a Docker host, or a labelled container that the host refuses."""
+
+    host: str
+    """The name of the host."""
+    container: str
+    """The name of the container; empty if the problem concerns the whole host."""
+    reason: str
+    """The cause and the remedy."""
+
+
 class DeclarationError(TypedDict):
     """What some members declare, and do not get."""
 
@@ -898,6 +909,8 @@ class Status(TypedDict):
     """Members with an invalid name, address or tag."""
     declaration_errors: list[DeclarationError]
     """Declarations of members that are refused, wholly or in part; at most 100."""
+    host_problems: list[HostProblem]
+    """What is wrong on the Docker hosts; at most 100."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

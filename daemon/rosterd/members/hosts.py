@@ -19,9 +19,10 @@ from typing import Final
 
 from rosterd.members.validation import NAME, parse_member
 from rosterd.model import Address, Member, MemberRecord
+from rosterd.model.member import HostProblem
 from rosterd_node.endpoints import port_of
 from rosterd_node.hosts import listing
-from rosterd_node.hosts.listing import Listing
+from rosterd_node.hosts.listing import Listing, Problem
 
 MAX_HOSTS: Final = 256
 MAX_DEPARTED: Final = 50
@@ -59,6 +60,7 @@ class HostList:
     """Those that are meant to run on the host; None if it has not said so since this daemon started."""
     is_alone: bool = False
     """It knows of no other host or balancer to join."""
+    problems: tuple[Problem, ...] = ()
 
     def after(self, running: Listing, roles: frozenset[str] | None = None, *, is_alone: bool = False) -> HostList:
         just_now = {name: tags for name, tags in self.running.items() if name not in running}
@@ -126,6 +128,14 @@ def expects_no_server(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> b
         return False
     only = lists.get(hosts[0].key, HostList())
     return only.is_alone and only.roles == frozenset()
+
+
+def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterator[HostProblem]:
+    """Yield what the alive hosts report. Any other host could never take a report back."""
+    for host in hosts:
+        if host.is_alive and host.key in lists:
+            for problem in lists[host.key].problems:
+                yield HostProblem(host.name, problem.text, problem.container)
 
 
 def is_meant(wanted: str, name: str, node: str) -> bool:

@@ -34,6 +34,14 @@ class MemberRecord(NamedTuple):
         return self.port == 0 and b"registrar.host" in self.tags
 
 
+class HostProblem(NamedTuple):
+    """What is wrong on a Docker host; `container` is empty if it concerns the whole host."""
+
+    host: str
+    text: str
+    container: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """The agent's whole member table at one moment, with the agent's own health.
@@ -49,6 +57,7 @@ class Snapshot:
     agent: bytes = b""
     encrypted: bool | None = None
     expects_no_server: bool = False
+    host_problems: tuple[HostProblem, ...] = ()
 
 
 class Status(Enum):

@@ -650,6 +650,7 @@ class Reconciler:
             health_score=agent.health_score,
             own_address=decider.own_address,
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
+            host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             limits=settings.policy,
             agent_since=agent.reachability.since,
             agent_error=agent.reachability.error,

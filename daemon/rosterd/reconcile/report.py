@@ -11,6 +11,7 @@ from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Member, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation
+from rosterd.model.member import HostProblem
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
@@ -108,6 +109,7 @@ class Report:
     service_table: ServiceTable = field(default_factory=ServiceTable)
     """Where `services` come from, with the errors of their sources."""
     unused_tags: UnusedTags = field(default_factory=dict)
+    host_problems: tuple[HostProblem, ...] = ()
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

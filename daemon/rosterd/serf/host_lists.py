@@ -15,7 +15,7 @@ import structlog
 
 from rosterd.errors import KeysError
 from rosterd.escaping import escaped
-from rosterd.members.hosts import Host, HostList, expects_no_server, hosts_in, with_containers
+from rosterd.members.hosts import Host, HostList, expects_no_server, hosts_in, problems_of, with_containers
 from rosterd.serf.keys import Keyring
 from rosterd.serf.stored_lists import read_lists, write_lists
 from rosterd_node.endpoints import join_endpoint
@@ -94,7 +94,9 @@ class HostLists:
         if self._snapshot is not None:
             records = with_containers(self._snapshot.records, self._lists)
             is_empty = expects_no_server(self._hosts, self._lists)
-            self._listener.snapshot_read(replace(self._snapshot, records=records, expects_no_server=is_empty))
+            problems = tuple(problems_of(self._hosts, self._lists))
+            whole = replace(self._snapshot, records=records, expects_no_server=is_empty, host_problems=problems)
+            self._listener.snapshot_read(whole)
 
     async def _follow(self, session: aiohttp.ClientSession, host: Host) -> None:
         etag, read_at, is_lost = "", time.monotonic(), False
@@ -142,9 +144,9 @@ class HostLists:
 
     def _take(self, host: Host, body: bytes) -> None:
         running, roles, is_alone = listing.decode(body), listing.roles_in(body), listing.is_from_lone_host(body)
-        before = self._lists.get(host.key, HostList())
-        if (running, roles, is_alone) != (before.running, before.roles, before.is_alone):
-            self._lists[host.key] = before.after(running, roles, is_alone=is_alone)
+        before, problems = self._lists.get(host.key, HostList()), listing.problems_in(body)
+        if (running, roles, is_alone, problems) != (before.running, before.roles, before.is_alone, before.problems):
+            self._lists[host.key] = replace(before.after(running, roles, is_alone=is_alone), problems=problems)
             self._lists_changed.set()
             self._pass_on()
 

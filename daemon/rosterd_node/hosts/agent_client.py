@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from rosterd_node.hosts.inventory import Run
+    from rosterd_node.hosts.listing import Problem
 
 WITHIN_S = 5.0
 MAX_BYTES = 1024 * 1024
@@ -35,9 +36,16 @@ def status() -> Status:
     return _exchange({})
 
 
-def report(runs: Iterable[Run], containers: Mapping[str, bool], roles: list[str] | None = None) -> Status:
+def report(
+    runs: Iterable[Run],
+    containers: Mapping[str, bool],
+    roles: list[str] | None = None,
+    problems: Iterable[Problem] = (),
+) -> Status:
     """Report the labelled containers that run, by id whether each container runs, and the roles that are meant to."""
-    return _exchange({"runs": list(map(asdict, runs)), "containers": containers, "roles": roles})
+    return _exchange(
+        {"runs": list(map(asdict, runs)), "containers": containers, "roles": roles, "problems": list(problems)}
+    )
 
 
 def _exchange(request: object) -> Status:

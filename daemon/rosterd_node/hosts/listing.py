@@ -1,10 +1,11 @@
 """A host's list of containers, as its agent writes it and the balancers read it. No I/O.
 
     GET /v1/containers      {"containers": {"shop-app-1-3fa9c2": {"node": "shop-app-1", "port": "61003", ...}},
-                             "roles": ["shop-app"], "alone": false}
+                             "roles": ["shop-app"], "alone": false, "problems": [{"text": "...", "container": ""}]}
 
 `roles` are those that are meant to run on the host, also if their containers have crashed; null if that is not known.
-`alone` is true for a host that knows of no other host or balancer to join.
+`alone` is true for a host that knows of no other host or balancer to join. `problems` are shown by
+`rosterd status`; 0.4.0 neither sends nor reads them.
 
 Each run of a container has a name of its own, and the tags of a member. Its ports are those of the host. With the
 `ETag` of the present list in `If-None-Match`, the response waits for a change, or is 304 after `LONG_POLL_S`.
@@ -13,8 +14,8 @@ Each run of a container has a name of its own, and the tags of a member. Its por
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping
-from typing import TypeAlias
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple, TypeAlias
 
 from rosterd_node.sites import further_sites
 from rosterd_node.tags import BALANCER, KEY, NAME, NUMBER, quoted
@@ -41,6 +42,14 @@ TAGS_OF_AGENT = 3
 """The agent adds the target, the health and a state to the tags from labels."""
 MAX_TEXT = 512
 MAX_BYTES = 1024 * 1024
+MAX_PROBLEMS = 100
+
+
+class Problem(NamedTuple):
+    """What is wrong on a host, or with one of its containers. The text has the remedy, and is constant meanwhile."""
+
+    text: str
+    container: str = ""
 
 
 class ListError(ValueError):
@@ -58,11 +67,20 @@ def port_tags(tags: Mapping[str, str]) -> list[str]:
     return [key for key in tags if key.partition(".")[0] == "port" or key in of_sites]
 
 
-def encode(listing: Listing, roles: Collection[str] | None = None, *, is_alone: bool = False) -> bytes:
+def encode(
+    listing: Listing, roles: Collection[str] | None = None, *, is_alone: bool = False, problems: Iterable[Problem] = ()
+) -> bytes:
     known = None
     if roles is not None and len(roles) <= MAX_CONTAINERS:
         known = sorted(filter(NAME.fullmatch, roles))
-    return json.dumps({"containers": listing, "roles": known, "alone": is_alone}, sort_keys=True).encode()
+    own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
+    rows = [{"text": _one_line(text), "container": _one_line(name)} for text, name in own_first[:MAX_PROBLEMS]]
+    fields = {"containers": listing, "roles": known, "alone": is_alone, "problems": rows}
+    return json.dumps(fields, sort_keys=True).encode()
+
+
+def _one_line(text: str) -> str:
+    return "".join(each if each.isprintable() else " " for each in text[:MAX_TEXT])
 
 
 def decode(content: bytes) -> Listing:
@@ -87,6 +105,19 @@ def roles_in(content: bytes) -> frozenset[str] | None:
 def is_from_lone_host(content: bytes) -> bool:
     """Return whether a response that `decode` accepts says `alone`."""
     return json.loads(content).get("alone") is True
+
+
+def problems_in(content: bytes) -> tuple[Problem, ...]:
+    """Return the problems of a response that `decode` accepts. A malformed one costs no container its place."""
+    rows = json.loads(content).get("problems")
+    if not isinstance(rows, list):
+        return ()
+    problems = []
+    for row in rows[:MAX_PROBLEMS]:
+        match row:
+            case {"text": str(text), "container": str(container)}:
+                problems.append(Problem(_one_line(text), _one_line(container)))
+    return tuple(problems)
 
 
 def checked(containers: object) -> Listing:

@@ -59,6 +59,7 @@ class TestStatus:
             "uptime_s": 10.0,
             "acme": None,
             "declaration_errors": [],
+            "host_problems": [],
             "deploys": [],
             "ready": True,
             "healthy": False,
