@@ -1,4 +1,4 @@
-"""An engine, the images, and a cluster for each test.
+"""An engine, the images, a lab for each file, and the demo's cluster for each test.
 
 If no engine answers, one is started (which needs root and `dockerd`) and ended after the tests. The images are built
 once. On a machine without an engine and without these programs, the tests are skipped; CI has them.
@@ -12,33 +12,40 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
 import pytest_asyncio
 
-from compose.containers.apt_sources import KEYRINGS, read_sources
 from compose.containers.cluster import ContainerCluster
 from compose.containers.engine import Engine, answers
 from compose.containers.images import make_images
-from tools.matrix.packages import Archive, download, unpack
-from tools.matrix.versions import DebianSuite
+from tests.e2e.hosts import Host
+from tests.e2e.lab import Lab, open_lab
+from tests.e2e.programs import compose_of_debian_13, one_worker_at_a_time
+from tests.e2e.readme import add_host, remove_apps
 
 # CI builds the images at idle priority beside another suite, where the engine gets little processor time.
 ENGINE_START_S = 300.0
 ENGINE_STOP_S = 300.0
 
 
-@pytest.fixture(scope="session")
-def engine() -> Iterator[None]:
-    """A container engine that answers."""
-    if answers():
-        yield
-        return
-    if os.geteuid() != 0 or shutil.which("dockerd") is None:
-        pytest.skip("needs a container engine, or root and dockerd to start one")
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
+    """Start the engine in pytest's main process, which outlives all workers."""
+    is_worker = hasattr(session.config, "workerinput")
+    can_start = os.geteuid() == 0 and shutil.which("dockerd")
+    if is_worker or session.config.option.collectonly or not can_start or answers():
+        return (yield)
+    with running_engine():
+        return (yield)
+
+
+@contextmanager
+def running_engine() -> Iterator[None]:
     with tempfile.TemporaryDirectory(prefix="rosterd-engine-") as folder, (Path(folder) / "log").open("wb") as log:
         command = ["dockerd", "--exec-root", f"{folder}/exec", "--pidfile", f"{folder}/pid"]
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
@@ -55,22 +62,54 @@ def engine() -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
+def engine() -> None:
+    """A container engine that answers."""
+    if not answers():
+        pytest.skip("needs a container engine, or root and dockerd to start one")
+
+
+@pytest.fixture(scope="session")
 def images(engine: None) -> None:  # noqa: ARG001  images are made on an engine
     """The images of the present tree."""
-    make_images(Engine.find("rosterd-images"), print)
+    with one_worker_at_a_time():
+        make_images(Engine.find("rosterd-images"), print)
+
+
+@pytest.fixture(scope="module")
+def shared_lab(images: None) -> Iterator[Lab]:  # noqa: ARG001  its hosts get them
+    """The file's lab, for fixtures whose hosts serve several tests."""
+    with open_lab() as opened:
+        yield opened
+
+
+@pytest.fixture
+def lab(shared_lab: Lab) -> Iterator[Lab]:
+    """The file's lab. The hosts that a test adds end with that test."""
+    with shared_lab.temporary_hosts():
+        yield shared_lab
+
+
+@pytest.fixture(scope="module")
+def shared_web(shared_lab: Lab) -> Host:
+    """The file's host `web` after the README's first step, with the newest Docker."""
+    host = add_host(shared_lab, "web", newest=True)
+    host.run("./rosterd-host init")
+    return host
+
+
+@pytest.fixture
+def web(shared_web: Host) -> Iterator[Host]:
+    """That host without applications. Its balancer remembers sites, so give each test a project and site of its own."""
+    yield shared_web
+    remove_apps(shared_web)
 
 
 @pytest.fixture(scope="session", params=["standalone", "debian-13"])
-def other_compose(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+def other_compose(request: pytest.FixtureRequest) -> tuple[str, ...]:
     """Compose commands besides `docker compose`: `docker-compose`, which is 1.29 on Debian 12, and Debian 13's."""
     if request.param == "standalone":
         return (shutil.which("docker-compose") or pytest.skip("needs the program docker-compose"),)
-    folder = tmp_path_factory.mktemp("compose")
-    debs = download(
-        "docker-compose", DebianSuite("trixie"), Archive.choose(os.environ, read_sources(), KEYRINGS), folder
-    )
-    unpack([deb for deb in debs if deb.name.startswith("docker-compose_")], folder / "root")
-    return (str(folder / "root" / "usr" / "libexec" / "docker" / "cli-plugins" / "docker-compose"),)
+    return (str(compose_of_debian_13()),)
 
 
 @pytest_asyncio.fixture

@@ -9,7 +9,7 @@ import os
 import shlex
 import signal
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import psutil
@@ -46,22 +46,25 @@ sleep infinity &
 wait
 """
 _ENGINE = """
-dockerd --storage-driver overlay2 --data-root {folder}/data -H unix:///var/run/docker.sock -H unix://{folder}/socket \
+dockerd {store} --data-root {folder}/data -H unix:///var/run/docker.sock -H unix://{folder}/socket \
     </dev/null >>{folder}/log 2>&1 &
 """
 
 
 class Host:
-    """One host, whose files are in `folder`. `programs` has another version of the engine, and comes first in PATH."""
+    """One host, whose files are in `folder`. The folders `programs` have another Docker, and come first in PATH."""
 
-    def __init__(self, folder: Path, network: SharedNetwork, programs: Path | None = None) -> None:
+    def __init__(
+        self, folder: Path, network: SharedNetwork, programs: Sequence[Path] = (), *, containerd_store: bool = False
+    ) -> None:
         self.name = folder.name
         self.folder = folder
         self.address = network.new_address()
         self.pid = 0  # the first process of its namespaces
         self._network = network
         self._mac = f"02:00:00:00:01:{int(self.address.rpartition('.')[2]):02x}"  # the same after a reboot
-        self._programs = programs
+        self._path = ":".join([*map(str, programs), os.environ["PATH"]])
+        self._store = "--feature containerd-snapshotter" if containerd_store else "--storage-driver overlay2"
         self._unshare: subprocess.Popen[bytes] | None = None
         for name in ("data", "etc", "home"):
             (folder / name).mkdir(parents=True)
@@ -89,9 +92,9 @@ class Host:
     # --- commands -----------------------------------------------------------------------------------------------
 
     def attempt(self, script: str, environ: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
-        """Run a shell script on the host, where `docker` means the host's engine."""
+        """Run a shell script on the host, where `docker` is the host's own client and engine."""
         inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
-        return attempt(*self.inside, "sh", "-ec", script, environ={**inherited, **(environ or {})})
+        return attempt(*self.inside, "sh", "-ec", script, environ={**inherited, "PATH": self._path, **(environ or {})})
 
     def run(self, script: str, environ: Mapping[str, str] | None = None) -> str:
         """Run a shell script that must succeed, and return its output."""
@@ -142,10 +145,7 @@ class Host:
 
     def start_engine(self) -> None:
         """Start the engine, and wait until it answers."""
-        path = os.environ["PATH"]
-        if self._programs:
-            path = f"{self._programs}:{path}"
-        self.run(_ENGINE.format(folder=self.folder), {"PATH": path})
+        self.run(_ENGINE.format(folder=self.folder, store=self._store))
         log = self.folder / "log"
         until(self._answers, f"the engine of {self.name}", WITHIN_S, details=log.read_text, every_s=0.2)
 

@@ -26,28 +26,16 @@ from pathlib import Path
 
 import pytest
 
-from compose.containers.apt_sources import KEYRINGS, read_sources
 from tests.e2e.hosts import Host, run
 from tests.e2e.linked_images import link_images
+from tests.e2e.programs import newest_client, newest_engine
 from tests.e2e.quick_start import MAX_TRAFFIC_S, Response, request
 from tests.support.island import SharedNetwork
-from tools.matrix.fetch import FOLDER as PROGRAMS
-from tools.matrix.packages import Archive, download, unpack
-from tools.matrix.versions import DebianSuite
 
 RATE = 20
 REQUEST_TIMEOUT_S = 40.0
 
 needs_lab = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("dockerd"), reason="needs root and dockerd")
-
-_NEWEST_PROGRAMS = (
-    "usr/sbin/dockerd",
-    "usr/sbin/docker-proxy",
-    "usr/bin/docker-init",
-    "usr/bin/containerd",
-    "usr/bin/containerd-shim-runc-v2",
-)
-"""Not runc, which needs a newer C library than Debian 12 has."""
 
 
 class Stranger:
@@ -106,21 +94,43 @@ class Lab:
         self.stranger = Stranger(network)
         self._folder, self._network, self._cleanup = folder, network, cleanup
 
-    def add(self, name: str, images: Iterable[str] | Mapping[str, str] = (), *, newest: bool = False) -> Host:
+    def add(
+        self,
+        name: str,
+        images: Iterable[str] | Mapping[str, str] = (),
+        *,
+        newest: bool = False,
+        containerd_store: bool = False,
+    ) -> Host:
         """Boot a host that has these images of the machine's engine. A mapping gives them new names: {new: old}.
 
-        Its engine is the machine's version, or with `newest` that of Debian testing.
+        It has the machine's Docker, or with `newest` the engine of Debian testing and the client 29.
+        `containerd_store` implies `newest`, and keeps images as a new Docker 29 does. Each then takes seconds to load.
         """
         names = dict(images) if isinstance(images, Mapping) else {image: image for image in images}
-        host = Host(self._folder / name, self._network, newest_engine() if newest else None)
+        programs = (newest_client(), newest_engine()) if newest or containerd_store else ()
+        host = Host(self._folder / name, self._network, programs, containerd_store=containerd_store)
+        self._cleanup.callback(shutil.rmtree, host.folder)
         self._cleanup.callback(host.remove)
-        has_images = not names or link_images(names, host.folder / "data")
+        has_images = not names
+        if names and not containerd_store:
+            has_images = link_images(names, host.folder / "data")
         host.boot()
         if not has_images:
             host.load(*names.values())
             for new, old in names.items():
                 host.docker("tag", old, new)
         return host
+
+    @contextmanager
+    def temporary_hosts(self) -> Iterator[None]:
+        """Remove the hosts that are added meanwhile, so that their names are free again."""
+        outer = self._cleanup
+        try:
+            with ExitStack() as self._cleanup:
+                yield
+        finally:
+            self._cleanup = outer
 
 
 @contextmanager
@@ -129,20 +139,3 @@ def open_lab() -> Iterator[Lab]:
     with ExitStack() as cleanup:
         folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))  # short enough for the paths of sockets
         yield Lab(folder, cleanup.enter_context(SharedNetwork()), cleanup)
-
-
-def newest_engine() -> Path:
-    """Return a directory with the Docker engine of Debian testing, which is downloaded once."""
-    final = PROGRAMS / "docker-testing"
-    if final.exists():
-        return final
-    PROGRAMS.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix=f".{final.name}-", dir=PROGRAMS) as folder:
-        work = Path(folder)
-        debs = download("docker.io", DebianSuite("testing"), Archive.choose(os.environ, read_sources(), KEYRINGS), work)
-        unpack([deb for deb in debs if deb.name.startswith(("docker", "containerd", "tini"))], work / "root")
-        (work / "made").mkdir()
-        for program in _NEWEST_PROGRAMS:
-            shutil.copy(work / "root" / program, work / "made")
-        (work / "made").rename(final)
-    return final

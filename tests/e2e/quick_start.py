@@ -11,6 +11,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from uuid import uuid4
 
@@ -20,6 +21,7 @@ from compose.local.network import free_ports
 from compose.local.node import HOME
 from compose.traffic.http import GarbledAnswerError, read_answer
 from compose.waiting import ask_until
+from tests.e2e.programs import one_worker_at_a_time
 from tools.markdown import Page
 
 COMPOSE_FILE = HOME / "examples" / "compose" / "compose.yaml"
@@ -34,11 +36,13 @@ def build(tag: str, *arguments: str, dockerfile: str = "") -> str:
     """Build an image, and return its tag."""
     command = ["docker", "build", "--quiet", "--force-rm", "--tag", tag, *arguments]
     environ = Engine.find("rosterd").environ
-    done = subprocess.run(command, input=dockerfile, env=environ, capture_output=True, text=True, check=False)
+    with one_worker_at_a_time():
+        done = subprocess.run(command, input=dockerfile, env=environ, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return tag
 
 
+@cache
 def build_app(app: str) -> str:
     """Build a target of apps/Dockerfile with the tags 1, 2 and broken, and return the image's name."""
     image = build(f"rosterd-test-{app}", "--target", app, str(Path(__file__).with_name("apps")))

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 from compose.local.node import HOME
 from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab, open_lab
-from tests.e2e.quick_start import build_app, documented, documented_with, failed
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.quick_start import documented_with, failed
+from tests.e2e.readme import add_host, rosterd, until_served
 from tests.support.polling import until
 
 pytestmark = needs_lab
@@ -21,34 +19,9 @@ pytestmark = needs_lab
 WITHIN_S = 90.0
 
 
-@pytest.fixture
-def lab(images: None) -> Iterator[Lab]:  # noqa: ARG001  its hosts get them
-    with open_lab() as opened:
-        yield opened
-
-
 def add_hosts(lab: Lab, *names: str) -> list[Host]:
-    """Add hosts that have the images, the script, and the project `shop`."""
-    app = build_app("no-shell")
-    images = {name: name for name in ("rosterd-balancer", "rosterd-registrar")}
-    hosts = [lab.add(name, images | {"my-app": f"{app}:1", "other-app": f"{app}:2"}) for name in names]
-    for host in hosts:
-        shutil.copy(HOME / "compose" / "rosterd-host", host.home)
-        (host.home / "shop").mkdir()
-        (host.home / "shop" / "compose.yaml").write_text(documented("README.md", "yaml")[0])
-    return hosts
-
-
-def rosterd(host: Host, arguments: str) -> str:
-    return host.run(f"docker exec rosterd-balancer rosterd {arguments}")
-
-
-def until_served(lab: Lab, balancer: Host, replicas: int, site: str = "shop") -> None:
-    def is_served() -> bool:
-        responses = [lab.stranger.get(balancer.address, f"{site}/") for _ in range(2 * replicas + 1)]
-        return not failed(responses) and len({response.body for response in responses}) == replicas
-
-    until(is_served, f"{replicas} replicas of {site} behind {balancer.name}", WITHIN_S, every_s=0.3)
+    """Add hosts, of which the second has the newest Docker."""
+    return [add_host(lab, name, newest=number == 2) for number, name in enumerate(names, 1)]
 
 
 def tags_of(balancer: Host, node: str) -> dict[str, str]:

@@ -1,0 +1,84 @@
+"""The README's set-up on the hosts of a lab. The fixtures `lab` and `web` are the usual way to it.
+
+def test_app_is_served(lab, web):
+    write_project(web, "blog", {"app": {"image": "my-app", "labels": ["rosterd.hosts=blog"]}})
+    web.run("cd blog; docker compose up -d")
+    until_served(lab, web, 1, "blog")
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Mapping
+
+from compose.local.node import HOME
+from tests.e2e.hosts import Host
+from tests.e2e.lab import Lab
+from tests.e2e.quick_start import build_app, documented, failed
+from tests.support.polling import until
+
+PYTHON = ("/usr/bin/python3.13", "-S", "-c")
+"""Runs code in a container of the application, which has no shell."""
+
+
+def usual_images() -> dict[str, str]:
+    """Return rosterd's images and three versions of an application, for `Lab.add`."""
+    app = build_app("no-shell")
+    return {
+        "rosterd-balancer": "rosterd-balancer",
+        "rosterd-registrar": "rosterd-registrar",
+        "my-app": f"{app}:1",
+        "other-app": f"{app}:2",
+        "broken-app": f"{app}:broken",
+    }
+
+
+def add_host(lab: Lab, name: str, **options: bool) -> Host:
+    """Add a host with the usual images, the two scripts, and the README's project in `shop`. Nothing runs yet."""
+    host = lab.add(name, usual_images(), **options)
+    for script in ("rosterd-host", "rosterd-deploy"):
+        shutil.copy(HOME / "compose" / script, host.home)
+    (host.home / "shop").mkdir()
+    (host.home / "shop" / "compose.yaml").write_text(documented("README.md", "yaml")[0])
+    return host
+
+
+def write_project(host: Host, name: str, services: Mapping[str, object], **sections: object) -> None:
+    """Write a Compose file into the folder `name`."""
+    (host.home / name).mkdir(exist_ok=True)
+    (host.home / name / "compose.yaml").write_text(json.dumps({"services": services, **sections}))
+
+
+def containers(host: Host, project: str, service: str = "app") -> list[str]:
+    """Return the names of a service's running containers."""
+    filters = [f"--filter=label=com.docker.compose.{label}" for label in (f"project={project}", f"service={service}")]
+    return sorted(host.docker("ps", "--format={{.Names}}", *filters).split())
+
+
+def remove_apps(host: Host) -> None:
+    """Remove all containers but rosterd's own."""
+    names = set(host.docker("ps", "--all", "--format={{.Names}}").split())
+    if apps := names - {"rosterd-agent", "rosterd-balancer", "rosterd-registrar"}:
+        host.docker("rm", "--force", "--volumes", *apps)
+
+
+def rosterd(host: Host, arguments: str) -> str:
+    """Run a command of the host's balancer that must succeed, and return its output."""
+    return host.run(f"docker exec rosterd-balancer rosterd {arguments}")
+
+
+def until_served(lab: Lab, balancer: Host, replicas: int, site: str = "shop", version: str | None = None) -> None:
+    """Wait until exactly so many containers answer, all with `version` if that is given. `site` may have a path."""
+
+    def is_served() -> bool:
+        responses = [lab.stranger.get(balancer.address, site) for _ in range(2 * replicas + 1)]
+        bodies = {response.body for response in responses}
+        if failed(responses) or len(bodies) != replicas:
+            return False
+        return version is None or all(body.startswith(f"{version} ") for body in bodies)
+
+    def logs() -> str:
+        return balancer.attempt("for each in $(docker ps -aq); do docker logs --tail 12 $each 2>&1; done").stdout
+
+    until(is_served, f"{replicas} replicas of {site} behind {balancer.name}", every_s=0.3, details=logs)
