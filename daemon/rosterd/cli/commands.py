@@ -501,6 +501,7 @@ def watch(
 @_flag("--renew", help="Only keep the lock")
 @_flag("--failed", "has_failed", help="The script's last command has failed")
 @_flag("--interrupted", "is_interrupted", help="The script has got a signal")
+@_flag("--approved", "is_approved", help="The whole project has passed")
 @click.option("--name", metavar="TEXT", default="", help="For the first step: the Compose project and service")
 @click.option("--owner", metavar="TEXT", default="", help="For the first step: who runs the script")
 @click.option("--host", "hosts", metavar="TEXT", multiple=True, help="For the first step: the script's --on")
@@ -509,6 +510,9 @@ def watch(
 @_seconds("--watch", "watch_s", type=_Seconds(0), help="For the first step: as for the script")
 @_flag("--no-fallback", help="For the first step: as for the script")
 @_flag("--rollback", "is_rollback", help="For the first step: as for the script")
+@_flag("--of-project", "is_of_project", help="For the first step: the caller is rosterctl")
+@_flag("--stop-first", "stops_first", help="For the first step: hold requests, since only one version may run")
+@_flag("--recover", "only_recovers", help="For the first step: only finish or undo an abandoned deploy")
 @_skip
 def deploy_step(
     *,
@@ -518,6 +522,7 @@ def deploy_step(
     renew: bool,
     has_failed: bool,
     is_interrupted: bool,
+    is_approved: bool,
     **first: Any,  # noqa: ANN401  the options of `deploy.first_state`
 ) -> int:
     """Tell the balancers the state of a deploy, and print what the script has to do next. Texts are percent-encoded.
@@ -531,7 +536,7 @@ def deploy_step(
         raise click.UsageError("give --state or --name; to deploy, run the script rosterd-deploy")
     try:
         known = deploy.state_in(state) if state else deploy.first_state(**first)
-        engines = engines_in(containers, has_failed=has_failed, is_interrupted=is_interrupted)
+        engines = engines_in(containers, has_failed=has_failed, is_interrupted=is_interrupted, is_approved=is_approved)
     except ValueError as error:
         raise click.UsageError(f"these are not the arguments of rosterd-deploy: {error}") from None
     if renew:

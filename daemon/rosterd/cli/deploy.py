@@ -60,6 +60,9 @@ def first_state(  # noqa: PLR0913  the options of the command
     skipped: Sequence[str],
     no_fallback: bool,
     is_rollback: bool,
+    is_of_project: bool,
+    stops_first: bool,
+    only_recovers: bool,
 ) -> Deploy:
     switch = Switch(
         id=secrets.token_hex(4),
@@ -71,6 +74,7 @@ def first_state(  # noqa: PLR0913  the options of the command
     )
     named = tuple(map(unquote, hosts)) or ("",)
     options = Options(switch, wait_s, watch_s, tuple(map(unquote, paths)), tuple(skipped), named, is_rollback)
+    options = replace(options, is_of_project=is_of_project, stops_first=stops_first, only_recovers=only_recovers)
     return begin(options, time.time())
 
 
@@ -191,7 +195,8 @@ class _Balancers:
                     await self.cluster.set_state([members[ref].name], state, timeouts)
 
     async def _problems(self, deploy: Deploy, members: Mapping[str, Member]) -> list[str]:
-        refs = {Step.AWAIT: deploy.new, Step.RETIRE: deploy.old, Step.DROP: deploy.new}.get(deploy.step, ())
+        awaited = {Step.PAUSE: deploy.old, Step.AWAIT: deploy.new, Step.RETIRE: deploy.old, Step.DROP: deploy.new}
+        refs = awaited.get(deploy.step, ())
         asked, skipped, problems = [members[ref] for ref in refs if ref in members], deploy.options.skipped, list[str]()
         found = await self.cluster.waiter.ask(verdicts.QUERY, [each.name for each in asked]) if asked else {}
         for member in asked:

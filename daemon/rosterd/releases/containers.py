@@ -42,16 +42,16 @@ class Container:
         """Names it to the script."""
         return f"{self.host}:{self.id}"
 
-    def member_among(self, members: Iterable[Member]) -> Member | None:
+    def member_among(self, members: Collection[Member]) -> Member | None:
         """Return its member. A registrar names that after the container, and an agent inside after the host name."""
         named = [each for each in members if each.node.partition("@")[0] in (self.name, self.hostname)]
         # One Compose project has the same names on every host, and Docker gives out the same addresses there.
-        by_id = [
-            each for each in named if self.id == each.tags.get(CONTAINER) or self.id in each.tags.get(REGISTRAR, "")
-        ]
+        # A container may also have been renamed since it joined.
+        by_id = [each for each in members if self.id == each.tags.get(CONTAINER)]
+        by_mark = [each for each in named if self.id in each.tags.get(REGISTRAR, "")]
         by_address = [each for each in named if "@" not in each.node and str(each.address) in self.addresses]
         unmarked = [each for each in named if REGISTRAR not in each.tags]
-        found = by_id or by_address or unmarked
+        found = by_id or by_mark or by_address or unmarked
         return found[0] if len(found) == 1 else None
 
 
@@ -63,6 +63,8 @@ class Engines:
     lost_hosts: frozenset[int] = frozenset()
     has_failed: bool = False
     is_interrupted: bool = False
+    is_approved: bool = False
+    """The whole project has passed, so that its sites may keep their new version."""
 
     @property
     def running(self) -> list[Container]:
@@ -72,7 +74,9 @@ class Engines:
         return [each for each in self.containers if each.ref in refs]
 
 
-def engines_in(words: Iterable[str], *, has_failed: bool = False, is_interrupted: bool = False) -> Engines:
+def engines_in(
+    words: Iterable[str], *, has_failed: bool = False, is_interrupted: bool = False, is_approved: bool = False
+) -> Engines:
     """Raises ValueError. Fields that a later script appends are ignored."""
     containers, lost = [], set()
     for word in words:
@@ -95,7 +99,7 @@ def engines_in(words: Iterable[str], *, has_failed: bool = False, is_interrupted
                 containers.append(container)
             case _:
                 raise ValueError(f"{word!r:.100} describes no container")
-    return Engines(tuple(containers), frozenset(lost), has_failed, is_interrupted)
+    return Engines(tuple(containers), frozenset(lost), has_failed, is_interrupted, is_approved)
 
 
 def refs_of(containers: Iterable[Container]) -> tuple[str, ...]:

@@ -1,7 +1,10 @@
 """The state machine of `rosterd-deploy`: `advance` makes one decision from what the engines and balancers report. Pure.
 
-    LOCK -> START -> AWAIT -> TRY -> ARM -> [WARM ->] SWITCH -> WATCH -> RETIRE -> END
-                       any failure up to here -> UNDO -> DROP -> END
+    LOCK -> START -> [PAUSE ->] AWAIT -> TRY -> ARM -> [WARM ->] SWITCH -> WATCH -> [PASSED ->] RETIRE -> END
+                                  any failure up to here -> UNDO -> DROP -> [RESUME ->] END
+
+`rosterctl` runs it too, for each site of a project. Such a site stays at PASSED until the whole project has passed. If
+it may run only once, the balancers hold its requests from PAUSE on, and RESUME awaits the old version's return.
 
 If LOCK finds a deploy whose script has died, it enters that one at WATCH or UNDO, and begins its own after END.
 
@@ -41,6 +44,8 @@ PAGE_LOAD_S: Final = 2.0
 
 SETTLE_S: Final = 15.0
 END_S: Final = 5.0
+PAUSE_S: Final = 5.0
+"""While new requests are held, running ones get this long to end. A WebSocket never would."""
 
 HEALTH_CHECK: Final = ""
 """Among the paths to try, it stands for the health check of each version."""
@@ -54,21 +59,24 @@ _REGISTRAR_SAYS: Final = "`docker logs rosterd-registrar` on its host says why (
 class Step(StrEnum):
     LOCK = "lock"
     START = "start"
+    PAUSE = "pause"
     AWAIT = "await"
     TRY = "try"
     ARM = "arm"
     WARM = "warm"
     SWITCH = "switch"
     WATCH = "watch"
+    PASSED = "passed"
     RETIRE = "retire"
     UNDO = "undo"
     DROP = "drop"
+    RESUME = "resume"
     END = "end"
 
     @property
     def is_on_trial(self) -> bool:
         """True while the new containers run, and may still be dropped."""
-        return self not in (Step.LOCK, Step.START, Step.UNDO, Step.DROP, Step.END)
+        return self not in (Step.LOCK, Step.START, Step.PAUSE, Step.UNDO, Step.DROP, Step.RESUME, Step.END)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +90,11 @@ class Options:
     skipped: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ("",)
     is_rollback: bool = False
+    is_of_project: bool = False
+    """The caller is `rosterctl`: it needs no old container, and approves a version before that is kept."""
+    stops_first: bool = False
+    only_recovers: bool = False
+    """Finish or undo an abandoned deploy, and begin none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +185,9 @@ class Facts:
 
 LOOK: Final = "look"
 """The command after which the script only reports the containers again, as it does after any other."""
+SWITCHED: Final = "switched"
+PASSED: Final = "passed"
+"""These two commands only tell `rosterctl` how far a site has got."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,6 +230,8 @@ def _lock(deploy: Deploy, facts: Facts) -> Decision:
         if facts.now < deploy.since + deploy.options.wait_s:
             return Decision(deploy)
         return _end(deploy, facts, FAILED, f"failed, and nothing was changed: {facts.silence}")
+    if deploy.options.only_recovers:
+        return _end(deploy, facts, DONE)
     if reason := _why_refused(deploy, facts.engines):
         return _end(deploy, facts, REFUSED, reason)
     # The containers are listed again after this, since another deploy may have changed them before the lock was taken.
@@ -221,7 +239,8 @@ def _lock(deploy: Deploy, facts: Facts) -> Decision:
     warnings = [f"warning: {name} is older than 0.4.0, and mixes the versions: upgrade it" for name in facts.older]
     if facts.left_out:
         others = ", ".join(facts.left_out)
-        warnings.append(f"warning: this deploy does not replace {others}: to include a host, name it with --on")
+        way = "in x-rosterd.hosts" if deploy.options.is_of_project else "with --on"
+        warnings.append(f"warning: this deploy does not replace {others}: to include a host, name it {way}")
     return Decision(locked, tuple(warnings), (LOOK if deploy.options.is_rollback else "migrate",))
 
 
@@ -248,11 +267,13 @@ def _take_over(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
     other, running = conflict.switch, refs_of(facts.engines.running)
     old = tuple(ref for ref in running if facts.identities.get(ref) in other.old)
     new = tuple(ref for ref in running if ref not in old and (not other.new or facts.identities.get(ref) in other.new))
-    adopted = replace(other, holder=deploy.switch.holder, owner=deploy.switch.owner)
+    adopted = replace(other, holder=deploy.switch.holder, owner=deploy.switch.owner, holds_requests=False)
     deploy = replace(deploy, switch=adopted, old=old, new=new, older_balancers=facts.older)
-    if other.phase is Phase.KEPT and new:
-        return Decision(deploy.at(Step.RETIRE, facts.now), (f"finishing the deploy that {other.owner} has left",))
-    if other.phase is Phase.SWITCHED and new:
+    is_kept = other.phase is Phase.KEPT or (other.phase is Phase.SWITCHED and facts.engines.is_approved)
+    if is_kept and new:
+        retiring = deploy.at(Step.RETIRE, facts.now, Phase.KEPT)
+        return Decision(retiring, (f"finishing the deploy that {other.owner} has left",))
+    if other.phase is Phase.SWITCHED and new and not deploy.options.is_of_project:
         watching = deploy.at(Step.WATCH, facts.now - conflict.silent_s)
         return Decision(watching, (f"finishing the deploy that {other.owner} has left",))
     return _fail(deploy, facts, f"undoing the deploy that {other.owner} has left")
@@ -266,7 +287,7 @@ def _why_refused(deploy: Deploy, engines: Engines) -> str:
             f"a deploy replaces at most {MAX_REPLICAS} containers: use `rosterd roll`, or deploy some hosts at a time"
         )
     idle = set(range(len(deploy.options.hosts))) - {each.host for each in engines.running}
-    if idle and not deploy.options.is_rollback:
+    if idle and not deploy.options.is_rollback and not deploy.options.is_of_project:
         return f"the service has no running container{_on(deploy, min(idle))}: start it with `docker compose up -d`"
     return _why_not_paths(deploy.options.paths)
 
@@ -293,12 +314,28 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(replace(deploy, switch=replace(deploy.switch, old=facts.identities_of(old))))
     if facts.silence and facts.now < deploy.since + SETTLE_S:
         return Decision(deploy)
+    deploy = replace(deploy, old=old)
+    if deploy.options.stops_first and old:
+        paused = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
+        return Decision(paused.at(Step.PAUSE, facts.now), ("holding requests, and stopping the old version",))
+    return _start_new(deploy, facts)
+
+
+def _pause(deploy: Deploy, facts: Facts) -> Decision:
+    is_idle = facts.is_settled and not facts.problems
+    if not is_idle and facts.now < deploy.since + PAUSE_S:
+        return Decision(deploy)
+    return _start_new(deploy, facts)
+
+
+def _start_new(deploy: Deploy, facts: Facts) -> Decision:
+    engines = facts.engines
     replicas = Counter(each.host for each in engines.running)
     counts = (f"{host}:{replicas[host]}:{max(1, replicas[host])}" for host in range(len(deploy.options.hosts)))
     # `up` would start stopped containers of the old version, and count them as new ones.
     stopped = refs_of(each for each in engines.containers if not each.is_running)
     commands = (*_command("remove", stopped), f"start {' '.join(counts)}")
-    return Decision(replace(deploy, old=old).at(Step.AWAIT, facts.now), commands=commands)
+    return Decision(deploy.at(Step.AWAIT, facts.now), commands=commands)
 
 
 # --- the new version on trial ------------------------------------------------------------------------------------
@@ -401,7 +438,8 @@ def _arm(deploy: Deploy, facts: Facts) -> Decision:
         return _await_balancers(deploy, facts)
     obstacles = {each.no_fallback for each in facts.standings.values() if each.no_fallback}
     messages = tuple(f"warning: failed reads will not fall back: {each}" for each in sorted(obstacles))
-    if slow_start_s := _slow_start_s(facts):
+    slow_start_s = _slow_start_s(facts)
+    if slow_start_s and deploy.old and not deploy.switch.holds_requests:
         message = f"both versions serve during the slow start of {slow_start_s:g} s"
         return Decision(deploy.at(Step.WARM, facts.now, Phase.WARMING), (*messages, message))
     return Decision(deploy.at(Step.SWITCH, facts.now, Phase.SWITCHED), messages)
@@ -416,8 +454,11 @@ def _warm(deploy: Deploy, facts: Facts) -> Decision:
 def _switch(deploy: Deploy, facts: Facts) -> Decision:
     if not facts.is_settled:
         return _await_balancers(deploy, facts)
+    if deploy.options.is_of_project and not deploy.old:
+        return _pass(deploy, facts, "it serves, and there is no old version to compare it with")
     message = "the new version gets all requests" + (": watching them" if deploy.switch.is_watched else "")
-    return Decision(deploy.at(Step.WATCH, facts.now), (message,))
+    commands = (SWITCHED,) if deploy.options.is_of_project else ()
+    return Decision(deploy.at(Step.WATCH, facts.now), (message,), commands)
 
 
 def _await_balancers(deploy: Deploy, facts: Facts, extra_s: float = 0.0) -> Decision:
@@ -433,16 +474,25 @@ def _await_balancers(deploy: Deploy, facts: Facts, extra_s: float = 0.0) -> Deci
 
 def _watch(deploy: Deploy, facts: Facts) -> Decision:
     watched_s, evidence = facts.now - deploy.since, facts.evidence
-    retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(Step.RETIRE, facts.now, Phase.KEPT)
-    draining = f"draining {_names(deploy, facts.engines.among(deploy.old))}"
     if not deploy.switch.is_watched:
-        return Decision(retire, (draining,)) if watched_s >= PAGE_LOAD_S else Decision(deploy)
+        return _pass(deploy, facts) if watched_s >= PAGE_LOAD_S else Decision(deploy)
     needed_s = watch_length_s(evidence, deploy.options.watch_s)
     if watched_s < needed_s or (facts.silence and watched_s < needed_s + SETTLE_S):
         return Decision(deploy)
     if evidence.is_all_against:
         return _reject(deploy, facts, _worse(facts))
-    return Decision(retire, (*_findings(deploy, facts), draining))
+    return _pass(deploy, facts, *_findings(deploy, facts))
+
+
+def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
+    """Keep the new version, unless the rest of its project has yet to pass."""
+    if deploy.options.is_of_project and not facts.engines.is_approved:
+        return Decision(deploy.at(Step.PASSED, facts.now), findings, (PASSED,))
+    retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(Step.RETIRE, facts.now, Phase.KEPT)
+    old = [each for each in facts.engines.among(deploy.old) if each.is_running]
+    if not old:
+        return Decision(retire, findings)
+    return Decision(retire, (*findings, f"draining {_names(deploy, old)}"))
 
 
 def watch_length_s(evidence: Evidence, limit_s: float | None) -> float:
@@ -499,7 +549,8 @@ def _retire(deploy: Deploy, facts: Facts) -> Decision:
 def _fail(deploy: Deploy, facts: Facts, *reasons: str) -> Decision:
     new = deploy.new or refs_of(_added(deploy, facts.engines))
     failed = replace(deploy, new=new, exit_code=FAILED)
-    if max(deploy.switch.phase, *(each.phase for each in facts.standings.values()), Phase.STARTING) is Phase.STARTING:
+    furthest = max(deploy.switch.phase, *(each.phase for each in facts.standings.values()), Phase.STARTING)
+    if furthest is Phase.STARTING or deploy.switch.holds_requests:
         return Decision(failed.at(Step.DROP, facts.now, Phase.DROPPED), reasons)
     return Decision(failed.at(Step.UNDO, facts.now, max(Phase.UNDONE, deploy.switch.phase)), reasons)
 
@@ -537,6 +588,8 @@ def _undo(deploy: Deploy, facts: Facts) -> Decision:
 def _drop(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.verdict:
         return _tell_verdict(deploy, facts)
+    if deploy.switch.holds_requests:
+        return _swap_back(deploy, facts)
     is_needed = any(each.new_up and not each.old_up for each in facts.standings.values())
     is_late = facts.now >= deploy.since + deploy.options.wait_s
     if not is_late and not is_needed and (facts.problems or not facts.is_settled):
@@ -552,6 +605,23 @@ def _drop(deploy: Deploy, facts: Facts) -> Decision:
     return Decision(deploy.at(Step.END, facts.now), commands=(*logs, *_command("remove", new)) or (LOOK,))
 
 
+def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
+    """Requests are held again, while `rosterctl` removes the new containers and starts the old ones."""
+    is_idle = facts.is_settled and not facts.problems
+    if not is_idle and facts.now < deploy.since + PAUSE_S:
+        return Decision(deploy)
+    logs = _command("logs", () if facts.engines.is_interrupted else refs_of(facts.engines.among(deploy.new)))
+    resuming = replace(deploy, switch=replace(deploy.switch, holds_requests=False))
+    return Decision(resuming.at(Step.RESUME, facts.now), commands=(*logs, "restore"))
+
+
+def _resume(deploy: Deploy, facts: Facts) -> Decision:
+    is_back = facts.is_settled and all(each.old_up for each in facts.standings.values())
+    if not is_back and facts.now < deploy.since + deploy.options.wait_s:
+        return Decision(deploy)
+    return Decision(deploy.at(Step.END, facts.now))
+
+
 # --- the end -----------------------------------------------------------------------------------------------------
 
 
@@ -565,6 +635,8 @@ def _finish(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.switch.phase is not Phase.OVER:
         return Decision(deploy, ("this run's own deploy was not tried",), exit_code=REFUSED)
     outcome = "kept" if deploy.exit_code == DONE else "dropped"
+    if deploy.options.only_recovers:
+        return Decision(deploy, (f"the version of the earlier deploy is {outcome}",), exit_code=DONE)
     message = f"the version of the earlier deploy is {outcome}: beginning this one"
     return Decision(begin(deploy.options, facts.now), (message,), (LOOK,))
 
@@ -582,6 +654,8 @@ def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
 
 def _summary(deploy: Deploy, facts: Facts, *, are_all_removed: bool) -> list[str]:
     remind = "before the next `docker compose up`, which would start"
+    if deploy.options.is_of_project and deploy.exit_code == DONE:
+        return []
     if deploy.exit_code == DONE:
         done = f"done: {_names(deploy, facts.engines.among(deploy.new))}"
         reminder = f"undo your last change to the service {remind} the other version again"
@@ -593,7 +667,7 @@ def _summary(deploy: Deploy, facts: Facts, *, are_all_removed: bool) -> list[str
     else:
         outcome = f"failed: {removal}, and NO OLD CONTAINER IS SERVED: see `rosterd status`"
     reminder = f"undo your change to the service {remind} the failed version"
-    return [outcome] if deploy.options.is_rollback else [outcome, reminder]
+    return [outcome] if deploy.options.is_rollback or deploy.options.is_of_project else [outcome, reminder]
 
 
 def _end(deploy: Deploy, facts: Facts, exit_code: int, *messages: str) -> Decision:
@@ -604,21 +678,24 @@ def _end(deploy: Deploy, facts: Facts, exit_code: int, *messages: str) -> Decisi
 def _leave(deploy: Deploy, facts: Facts, exit_code: int, cause: str, *messages: str) -> Decision:
     """Give up the lock, and have the balancers keep the version that goes out of the traffic."""
     left = replace(deploy, switch=replace(deploy.switch, holder=""), exit_code=exit_code).at(Step.END, facts.now)
-    return Decision(left, (cause, "the next run of rosterd-deploy clears up", *messages))
+    return Decision(left, (cause, "the next deploy clears up", *messages))
 
 
 _STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
     Step.LOCK: _lock,
     Step.START: _start,
+    Step.PAUSE: _pause,
     Step.AWAIT: _await,
     Step.TRY: _try,
     Step.ARM: _arm,
     Step.WARM: _warm,
     Step.SWITCH: _switch,
     Step.WATCH: _watch,
+    Step.PASSED: _pass,
     Step.RETIRE: _retire,
     Step.UNDO: _undo,
     Step.DROP: _drop,
+    Step.RESUME: _resume,
     Step.END: _finish,
 }
 

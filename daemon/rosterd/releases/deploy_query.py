@@ -37,13 +37,13 @@ _IDENTITIES: Final = re.compile(rf"([\w-]{{{IDENTITY_LENGTH}}}){{0,{MAX_REPLICAS
 def fields_of(switch: Switch) -> list[object]:
     """Return a switch as a list, since names of fields would take the room of members."""
     old, new = "".join(sorted(switch.old)), "".join(sorted(switch.new))
-    options = int(switch.falls_back), int(switch.is_watched)
+    options = int(switch.falls_back), int(switch.is_watched), int(switch.holds_requests)
     return [switch.id, switch.name, switch.holder, switch.owner, int(switch.phase), old, new, *options]
 
 
 def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
     """Raises an error of `OF_DAMAGE`. Fields that a later release appends are ignored."""
-    switch_id, name, holder, owner, phase, old, new, falls_back, is_watched, *_ = fields
+    switch_id, name, holder, owner, phase, old, new, falls_back, is_watched, *later = fields
     return Switch(
         id=_word(switch_id, 16),
         name=_word(name, MAX_NAME),
@@ -54,6 +54,7 @@ def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
         new=_identities(new),
         falls_back=bool(falls_back),
         is_watched=bool(is_watched),
+        holds_requests=bool(later and later[0]),
     )
 
 

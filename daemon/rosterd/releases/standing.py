@@ -12,6 +12,9 @@ from rosterd.releases.verdict import Evidence
 LEASE_S: Final = 30.0
 """A deploy that has been silent for this long has lost its lock. `rosterd-deploy` renews it every few seconds."""
 
+HOLD_S: Final = 12.0
+"""Requests are held no longer than this for a deploy that has gone silent. Its host restarts the old version."""
+
 NO_RESPONSE: Final = 0
 
 

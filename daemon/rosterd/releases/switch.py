@@ -5,6 +5,7 @@ template's fragment `fallback` has the keys of the map for that. Before the swit
 answers for missing files, since another balancer may have served one of its pages a moment ago.
 
 A version is set aside only while the other has a server that may be up. So no state of a deploy causes an outage.
+The exception is an app that may run only once: its requests are held, for as long as its deploy shows signs of life.
 """
 
 from __future__ import annotations
@@ -73,6 +74,8 @@ class Switch:
     new: frozenset[str] = frozenset()
     falls_back: bool = True
     is_watched: bool = True
+    holds_requests: bool = False
+    """The old version stops before the new one starts, and requests wait meanwhile."""
 
     def side_of(self, member: str, present_before: frozenset[str]) -> Side:
         """Until the new members are known, each one counts that was not `present_before` the deploy."""
@@ -161,6 +164,17 @@ def set_aside(phase: Phase, service: str, seats: Sequence[Seat], *, has_cookies:
     # A cookie reaches a server with weight 0. No client has that of a new one yet, which needs its checks.
     state = AdminState.MAINT if has_cookies and phase > Phase.READY else AdminState.DRAIN
     return Steering({(service, seat.name): state for seat in seats if seat.side is idle})
+
+
+def hold(phase: Phase, service: str, seats: Sequence[Seat]) -> Steering:
+    """Return the servers that get no requests although no other one can take them, which makes the requests wait."""
+    if phase <= Phase.READY:
+        held = {Side.OLD, Side.NEW}
+    elif phase in (Phase.UNDONE, Phase.DROPPED):
+        held = {Side.NEW}
+    else:
+        return NO_STEERING
+    return Steering({(service, seat.name): AdminState.DRAIN for seat in seats if seat.side in held})
 
 
 def keep_aside(removed: Mapping[ServerKey, AdminState], service: str, seats: Sequence[Seat]) -> Steering:

@@ -27,6 +27,7 @@ from rosterd.releases.switch import (
     Switch,
     bring_back,
     fall_back,
+    hold,
     identity_of,
     keep_aside,
     own_checks,
@@ -113,6 +114,8 @@ class DeployWatch:
         phase, parts = self.switch.phase, []
         for name, service in self._settings.items():
             parts.append(set_aside(phase, name, self.seats[name], has_cookies=service.sticky == "cookie"))
+            if self.switch.holds_requests:
+                parts.append(hold(phase, name, self.seats[name]))
             parts.append(keep_aside(self._removed, name, self.seats[name]))
             parts.append(bring_back(phase, name, self.seats[name]))
             self._note_check_paths(scene, service, members[name])

@@ -16,7 +16,7 @@ from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases import deploy_query
 from rosterd.releases.counters import Reading
 from rosterd.releases.evidence import TABLE
-from rosterd.releases.standing import Conflict, Progress, Standing, gravest, is_superseded
+from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, gravest, is_superseded
 from rosterd.releases.switch import NO_STEERING, ON_TRIAL, Phase, Side, Steering, Switch
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.system.stored_json import StoredJson
@@ -181,6 +181,9 @@ class Deploys:
         await self._save()
 
     def _note_silence(self, watch: DeployWatch, now: float) -> None:
+        if watch.switch.holds_requests and now >= watch.heard_at + HOLD_S:
+            watch.switch = replace(watch.switch, holds_requests=False)
+            self._around.changed()
         if watch.is_abandoned(now) and watch.switch.id not in self._told_abandoned:
             self._told_abandoned.add(watch.switch.id)
             effect = "traffic stays as it is, until the next run of rosterd-deploy finishes or undoes this one"
