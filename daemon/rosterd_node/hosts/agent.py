@@ -58,6 +58,8 @@ class Agent:
         self._joins: dict[str, asyncio.Task[None]] = {}
         self._starting: dict[str, asyncio.Task[None]] = {}
         self._roles: list[str] | None = None
+        self._refusals: list[listing.Problem] = []
+        self._applied: tuple[listing.Listing, list[str] | None] | None = None
         self._tables = ""
         self._has_exception = False
         self._problems: dict[str, str] = {}
@@ -89,6 +91,7 @@ class Agent:
             self._inventory.drop_ended({name for _, name in socket.if_nameindex()})
             with self._reported("host.firewall_failed"):
                 await self._apply()
+            self._publish()
             await self._wake.wait()
 
     async def _apply(self) -> None:
@@ -106,8 +109,16 @@ class Agent:
             with self._reported("host.forwarding_blocked"):
                 await asyncio.to_thread(firewall.set_exception)
                 self._has_exception = True
-        is_alone = not self._host.seeds and self._peers.are_all_at(address)
-        self._server.publish(containers, roles, is_alone=is_alone)
+        self._applied = containers, roles
+
+    def _publish(self) -> None:
+        """Publish the last list whose ports work, with the present problems."""
+        if self._applied is None:  # the balancers keep the list of the agent's previous run
+            return
+        containers, roles = self._applied
+        is_alone = not self._host.seeds and self._peers.are_all_at(self._host.address)
+        own = map(listing.Problem, self._problems.values())
+        self._server.publish(containers, roles, is_alone=is_alone, problems=[*own, *self._refusals])
 
     async def _store(self) -> bool:
         """Return whether all ports that are given out are on disk. A full disk holds up no other change."""
@@ -190,6 +201,7 @@ class Agent:
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
             self._roles = request.get("roles")
+            self._refusals = [listing.Problem(*each) for each in request.get("problems", ())]
             known = set(self._inventory.runs)
             refused = self._inventory.take_report(runs, request["containers"], self._is_free)
             for name in self._inventory.runs.keys() - known:

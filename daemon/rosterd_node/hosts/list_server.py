@@ -26,9 +26,14 @@ class ListServer:
         self._changed = asyncio.Event()
 
     def publish(
-        self, containers: listing.Listing, roles: Collection[str] | None = None, *, is_alone: bool = False
+        self,
+        containers: listing.Listing,
+        roles: Collection[str] | None = None,
+        *,
+        is_alone: bool = False,
+        problems: Iterable[listing.Problem] = (),
     ) -> None:
-        body = listing.encode(containers, roles, is_alone=is_alone)
+        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems)
         if body != self._body:
             self._body, self._etag = body, f'"{hashlib.sha256(body).hexdigest()[:32]}"'
             self._changed.set()
