@@ -244,6 +244,7 @@ class BalancerState:
     """Equal on balancers whose services have the same rules; empty before 0.4.0."""
     missing_sets: tuple[str, ...] = ()
     """The first of the rule sets that members name, and that its settings lack."""
+    settings_digest: str = ""
 
     def covers(self, service: str) -> bool:
         """Return whether `digests` is authoritative for this service, even if it has no entry."""

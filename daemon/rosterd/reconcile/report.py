@@ -110,6 +110,7 @@ class Report:
     """Where `services` come from, with the errors of their sources."""
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
+    settings_digest: str = ""
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

@@ -491,6 +491,11 @@ class ServiceSettings(Section):
         """Each host with each path. An empty host matches every name."""
         return list(product(self.hosts or ("",), self.paths or ("/",)))
 
+    @property
+    def declared_as(self) -> str:
+        """The name that the tags of its members have for it."""
+        return self.name
+
     def with_keys(self, values: Mapping[str, object]) -> Self:
         return self.model_copy(update=values)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
 from rosterd_node.hosts import config
@@ -29,6 +29,12 @@ class Status:
     problems: list[str]
     balancers: list[str]
     hosts: list[tuple[str, str]]
+    warnings: list[str] = field(default_factory=list)
+    """Unlike `problems`, these do not make the set-up fail."""
+    has_report: bool = False
+    """Whether the registrar has reported."""
+    awaited_balancers: list[str] = field(default_factory=list)
+    """The addresses of the alive balancers that have not read the list."""
 
 
 def status() -> Status:
@@ -41,11 +47,11 @@ def report(
     containers: Mapping[str, bool],
     roles: list[str] | None = None,
     problems: Iterable[Problem] = (),
+    stopped: list[str] | None = None,
 ) -> Status:
     """Report the labelled containers that run, by id whether each container runs, and the roles that are meant to."""
-    return _exchange(
-        {"runs": list(map(asdict, runs)), "containers": containers, "roles": roles, "problems": list(problems)}
-    )
+    fields = {"containers": containers, "roles": roles, "stopped": stopped, "problems": list(problems)}
+    return _exchange({"runs": list(map(asdict, runs)), **fields})
 
 
 def _exchange(request: object) -> Status:

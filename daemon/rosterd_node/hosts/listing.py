@@ -4,8 +4,11 @@
                              "roles": ["shop-app"], "alone": false, "problems": [{"text": "...", "container": ""}]}
 
 `roles` are those that are meant to run on the host, also if their containers have crashed; null if that is not known.
-`alone` is true for a host that knows of no other host or balancer to join. `problems` are shown by
-`rosterd status`; 0.4.0 neither sends nor reads them.
+`alone` is true for a host that knows of no other host or balancer to join.
+
+0.4.0 neither sends nor reads the other fields. `problems` are shown by `rosterd status`. `stopped` has the roles whose
+containers were stopped, and still exist. `large` has the containers with a tag that is longer than `MAX_TEXT`, for
+which 0.4.0 would refuse the whole list.
 
 Each run of a container has a name of its own, and the tags of a member. Its ports are those of the host. With the
 `ETag` of the present list in `If-None-Match`, the response waits for a change, or is 304 after `LONG_POLL_S`.
@@ -29,6 +32,11 @@ LIST_PORT = "registrar.list"
 """The tag of a host's member with the port of its list."""
 TARGET = "registrar.target"
 """The tag of a container's member with the address and port to which the host forwards its `port`."""
+COMPOSE = "registrar.compose"
+"""PROJECT/SERVICE of a container that Compose has created."""
+SINCE = "registrar.since"
+"""The Unix time at which the host's first container of this role was created."""
+IMAGE, RELEASE = "registrar.image", "registrar.release"
 
 PATH = "/v1/containers"
 LONG_POLL_S = 5.0
@@ -41,7 +49,10 @@ MAX_TAGS = 64
 TAGS_OF_AGENT = 3
 """The agent adds the target, the health and a state to the tags from labels."""
 MAX_TEXT = 512
+MAX_VALUE = 8192
 MAX_BYTES = 1024 * 1024
+MAX_BYTES_OF_TAGS = 3 * MAX_BYTES // 4
+"""The rest is for roles, problems and the tags of the agent."""
 MAX_PROBLEMS = 100
 
 
@@ -68,15 +79,31 @@ def port_tags(tags: Mapping[str, str]) -> list[str]:
 
 
 def encode(
-    listing: Listing, roles: Collection[str] | None = None, *, is_alone: bool = False, problems: Iterable[Problem] = ()
+    listing: Listing,
+    roles: Collection[str] | None = None,
+    *,
+    is_alone: bool = False,
+    problems: Iterable[Problem] = (),
+    stopped: Collection[str] | None = None,
 ) -> bytes:
-    known = None
-    if roles is not None and len(roles) <= MAX_CONTAINERS:
-        known = sorted(filter(NAME.fullmatch, roles))
     own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
     rows = [{"text": _one_line(text), "container": _one_line(name)} for text, name in own_first[:MAX_PROBLEMS]]
-    fields = {"containers": listing, "roles": known, "alone": is_alone, "problems": rows}
+    large = {name: tags for name, tags in listing.items() if any(len(value) > MAX_TEXT for value in tags.values())}
+    fields = {
+        "containers": {name: tags for name, tags in listing.items() if name not in large},
+        "large": large,
+        "roles": _names(roles),
+        "stopped": _names(stopped),
+        "alone": is_alone,
+        "problems": rows,
+    }
     return json.dumps(fields, sort_keys=True).encode()
+
+
+def _names(roles: Collection[str] | None) -> list[str] | None:
+    if roles is None or len(roles) > MAX_CONTAINERS:
+        return None
+    return sorted(filter(NAME.fullmatch, roles))
 
 
 def _one_line(text: str) -> str:
@@ -88,15 +115,16 @@ def decode(content: bytes) -> Listing:
     if len(content) > MAX_BYTES:
         raise ListError(f"the list is larger than {MAX_BYTES} bytes")
     try:
-        containers = json.loads(content)["containers"]
+        fields = json.loads(content)
+        containers = fields["containers"] | fields.get("large", {})
     except (ValueError, LookupError, TypeError, RecursionError):
-        raise ListError("the response is not JSON with the field `containers`") from None
+        raise ListError("the response is not JSON with the object `containers`") from None
     return checked(containers)
 
 
-def roles_in(content: bytes) -> frozenset[str] | None:
+def roles_in(content: bytes, field: str = "roles") -> frozenset[str] | None:
     """Return the roles of a response that `decode` accepts; None unless they are a list of names."""
-    roles = json.loads(content).get("roles")
+    roles = json.loads(content).get(field)
     if isinstance(roles, list) and len(roles) <= MAX_CONTAINERS and all(map(_is_text, roles)):
         return frozenset(roles)
     return None
@@ -143,8 +171,8 @@ def problem_of(tags: Mapping[str, object], room: int = 0) -> str:
     if len(tags) > MAX_TAGS - room:
         return f"has {len(tags)} tags, and the limit is {MAX_TAGS - room}"
     for key, value in tags.items():
-        if not KEY.fullmatch(key) or not _is_text(value):
-            return f"has the tag {quoted(key)}, which is not a name with up to {MAX_TEXT} printable characters"
+        if not KEY.fullmatch(key) or not _is_text(value, MAX_VALUE):
+            return f"has the tag {quoted(key)}, which is not a name with up to {MAX_VALUE} printable characters"
     if str(tags.get("role")).strip() == BALANCER:
         return f"has the role {BALANCER}, which is reserved"
     return ""
@@ -158,5 +186,5 @@ def _problem_of_ports(tags: Mapping[str, str]) -> str:
     return ""
 
 
-def _is_text(value: object) -> bool:
-    return isinstance(value, str) and len(value) <= MAX_TEXT and value.isprintable()
+def _is_text(value: object, max_length: int = MAX_TEXT) -> bool:
+    return isinstance(value, str) and len(value) <= max_length and value.isprintable()
