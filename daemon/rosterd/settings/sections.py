@@ -292,6 +292,11 @@ class ProxySettings(Section):
         "(X-Forwarded-*, X-Real-IP, Forwarded) are kept, and those of all other clients replaced. Without this key, "
         "every client's X-Forwarded-For reaches the application, and X-Forwarded-Proto is always replaced",
     )
+    forwarded_host: bool = Field(
+        False,
+        description="Send the request's host in X-Forwarded-Host, as the shipped settings do. A client's own value is "
+        "replaced, and that of a trusted proxy is kept",
+    )
     accept_proxy_protocol: bool = Field(
         False,
         description="Expect the PROXY protocol (version 1 or 2) from `trusted_proxies` on the HTTP and HTTPS ports",
