@@ -30,6 +30,7 @@ echo 0 >/proc/sys/net/ipv4/ip_forward
 mount -t tmpfs tmpfs /run
 mkdir -p /etc/docker
 mount --bind {folder}/etc /etc/docker
+mount --mkdir --bind {folder}/rosterctl /var/lib/rosterctl
 mount --bind {folder}/resolv.conf /etc/resolv.conf
 umount --lazy /sys
 mount -t sysfs sysfs /sys
@@ -66,7 +67,7 @@ class Host:
         self._path = ":".join([*map(str, programs), os.environ["PATH"]])
         self._store = "--feature containerd-snapshotter" if containerd_store else "--storage-driver overlay2"
         self._unshare: subprocess.Popen[bytes] | None = None
-        for name in ("data", "etc", "home"):
+        for name in ("data", "etc", "home", "rosterctl"):
             (folder / name).mkdir(parents=True)
         (folder / "resolv.conf").write_text(f"nameserver {network.address}\n")  # which refuses at once
 

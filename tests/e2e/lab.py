@@ -8,7 +8,8 @@
             web.kill()
         assert not failed(responses)
 
-The network leads nowhere else. The hosts share the machine's kernel, and its files outside /run and /etc/docker.
+The network leads nowhere else. The hosts share the machine's kernel, and its files outside /run, /etc/docker and
+/var/lib/rosterctl.
 """
 
 from __future__ import annotations

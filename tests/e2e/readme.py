@@ -15,9 +15,10 @@ from collections.abc import Mapping
 from compose.local.node import HOME
 from tests.e2e.hosts import Host
 from tests.e2e.lab import Lab
-from tests.e2e.quick_start import build_app, documented, failed
+from tests.e2e.quick_start import build_app, failed
 from tests.support.polling import until
 
+SHOP = {"image": "my-app", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}
 PYTHON = ("/usr/bin/python3.13", "-S", "-c")
 """Runs code in a container of the application, which has no shell."""
 
@@ -35,12 +36,11 @@ def usual_images() -> dict[str, str]:
 
 
 def add_host(lab: Lab, name: str, **options: bool) -> Host:
-    """Add a host with the usual images, the two scripts, and the README's project in `shop`. Nothing runs yet."""
+    """Add a host with the usual images, the two scripts, and the project `shop`. Nothing runs yet."""
     host = lab.add(name, usual_images(), **options)
     for script in ("rosterd-host", "rosterd-deploy"):
         shutil.copy(HOME / "compose" / script, host.home)
-    (host.home / "shop").mkdir()
-    (host.home / "shop" / "compose.yaml").write_text(documented("README.md", "yaml")[0])
+    write_project(host, "shop", {"app": SHOP})
     return host
 
 
