@@ -58,6 +58,7 @@ from rosterd.reconcile.watches.release_watch import ReleaseWatches
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
 from rosterd.releases.switch import Steering
+from rosterd.settings.digest import settings_digest
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.trace import Word
@@ -670,6 +671,7 @@ class Reconciler:
             claims=self.catalog.claims if settings.declared else None,
             unused_tags=self.catalog.unused_tags,
             http_bind=settings.client_binds,
+            settings_digest=settings_digest(settings),
             tls=settings.tls,
             unrouted=settings.proxy.unrouted,
             keeps_counters=settings.proxy.keep_counters,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
 import json
 import secrets
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from docker.errors import APIError, DockerException, NotFound
+from docker.types import LogConfig
 
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, keys_of
 from rosterd_node.registrar.containers import HEALTHY
@@ -109,7 +111,8 @@ class Agents:
         created = self.api.create_container(
             image,
             name=name,
-            entrypoint=["/bin/sh", str(Path(__file__).with_name("agent.sh"))],
+            # Ubuntu's snap starts no container that has Docker's option no-new-privileges.
+            entrypoint=["setpriv", "--no-new-privs", "/bin/sh", str(Path(__file__).with_name("agent.sh"))],
             user=f"{UID}:{UID}",
             labels={MARK_LABEL: container.mark},
             environment={"GOMAXPROCS": "1"},
@@ -122,7 +125,7 @@ class Agents:
                 auto_remove=True,
                 read_only=True,
                 cap_drop=["ALL"],
-                security_opt=["no-new-privileges:true"],
+                log_config=_log_limit(self.api, image),
                 mem_limit="128m",
                 pids_limit=64,
             ),
@@ -136,6 +139,19 @@ class Agents:
             self.api.start(agent)
             connection.sendall(content)
             connection.shutdown(socket.SHUT_WR)
+
+
+@functools.cache
+def _log_limit(api: docker.APIClient, image: str) -> LogConfig | None:
+    """Bound the log, unless the operator has chosen a driver or a limit. Only a container shows the limit."""
+    probe = api.create_container(image, host_config=api.create_host_config(network_mode="none"))["Id"]
+    try:
+        chosen = api.inspect_container(probe)["HostConfig"]["LogConfig"]
+    finally:
+        api.remove_container(probe)
+    if chosen["Type"] != "json-file" or "max-size" in (chosen["Config"] or {}):
+        return None
+    return LogConfig(type="json-file", config={"max-size": "1m", "max-file": "2"})
 
 
 def read_keyring(key_file: Path) -> str:
