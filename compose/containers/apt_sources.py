@@ -24,7 +24,7 @@ _RELEASES = frozenset((*_NAMES_OF_ROLES, *_NAMES_OF_RELEASES))
 _COMPONENT = "main"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Source:
     """One archive in apt's sources."""
 

@@ -31,7 +31,7 @@ class EngineError(ClusterError):
     """The engine has refused a command. The text has its message."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Engine:
     """How to call docker and compose, for one project.
 

@@ -1,8 +1,10 @@
 """Makes the images of the cluster, with and without network.
 
     make images
+    python3 -m compose.containers.images [TARGET]...
 
-It needs only Python's standard library, so a machine with Docker needs no set-up.
+It needs only the standard library of Python 3.9, so a machine with Docker needs no set-up. The same goes for the
+modules that it imports. DOCKER_DEFAULT_PLATFORM, such as linux/amd64, builds for another processor.
 
 1. The base `debian:trixie-slim`: there already, or pulled, or, where no registry answers, made here from Debian's own
    packages with debootstrap (which needs root) under the same name.
@@ -17,6 +19,7 @@ from __future__ import annotations
 
 import os
 import platform
+import runpy
 import shutil
 import subprocess
 import sys
@@ -43,7 +46,9 @@ IMAGES = {name: f"rosterd-{name}" for name in ("keys", "logs", "balancer", "weba
 SUITE = "trixie"
 PYTHON = "3.13"
 WHEELS = HOME / "compose" / "wheels"
-LOCKS = ("balancer.lock", "webapp.lock", "registrar.lock")
+LOCKS = {target: f"{target}.lock" for target in ("balancer", "webapp", "registrar")}
+MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
+"""Docker's names of processors, and those in the names of wheels."""
 NEEDLESS = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
 """Files that a slim image does not contain."""
 
@@ -57,34 +62,57 @@ PROGRESS_S = 5.0
 _SCRIPT = Path("/usr/share/debootstrap/scripts/sid")
 
 
-def make_images(engine: Engine, say: Callable[[str], None]) -> None:
-    """Make all images. Each gets the tags `latest` and ROSTERD_VERSION.
+def make_images(engine: Engine, say: Callable[[str], None], targets: Sequence[str] = tuple(IMAGES)) -> None:
+    """Make the images. Each gets the tags `latest` and ROSTERD_VERSION, by default `dev`.
 
     Raises:
         EngineError: one cannot be made; the text has the last lines of what the program said.
     """
-    _make_base(engine, say)
-    _fetch_wheels(say)
-    version = engine.environ.get("ROSTERD_VERSION", "dev")
+    if unknown := [target for target in targets if target not in IMAGES]:
+        raise EngineError(f"there is no target {unknown[0]!r}: choose from {', '.join(IMAGES)}")
+    machine = _wanted_machine(engine)
+    _make_base(engine, machine, say)
+    _fetch_wheels([LOCKS[target] for target in targets if target in LOCKS], machine, say)
+    tag = engine.environ.get("ROSTERD_VERSION", "dev")
+    version = _version_of_tree() if tag == "dev" else tag
     revision = engine.environ.get("ROSTERD_REVISION", "")
     build = engine.docker("build", "--file", str(HOME / "compose" / "Dockerfile"), "--force-rm")
     build += ["--build-arg", f"VERSION={version}", "--build-arg", f"REVISION={revision}"]
-    for number, (target, image) in enumerate(IMAGES.items(), 1):
-        say(f"building {image} ({number} of {len(IMAGES)})")
+    for number, target in enumerate(targets, 1):
+        image = IMAGES[target]
+        say(f"building {image} ({number} of {len(targets)})")
         _run(
-            [*build, "--target", target, "--tag", image, "--tag", f"{image}:{version}", str(HOME)],
+            [*build, "--target", target, "--tag", image, "--tag", f"{image}:{tag}", str(HOME)],
             BUILD_S,
             say,
             engine.environ,
         )
 
 
-def _make_base(engine: Engine, say: Callable[[str], None]) -> None:
-    if _succeeds(engine.docker("image", "inspect", BASE), engine.environ):
+def _version_of_tree() -> str:
+    return str(runpy.run_path(str(HOME / "daemon" / "rosterd" / "__init__.py"))["__version__"])
+
+
+def _machine_of_base(engine: Engine) -> str:
+    """Return the processor of the base image; empty if the engine has none."""
+    architecture = engine.output_of("image", "inspect", "--format={{.Architecture}}", BASE).strip()
+    return MACHINES.get(architecture, architecture)
+
+
+def _wanted_machine(engine: Engine) -> str:
+    wanted = engine.environ.get("DOCKER_DEFAULT_PLATFORM") or engine.output_of("version", "--format={{.Server.Arch}}")
+    architecture = wanted.strip().removeprefix("linux/").partition("/")[0]
+    return MACHINES.get(architecture, architecture)
+
+
+def _make_base(engine: Engine, machine: str, say: Callable[[str], None]) -> None:
+    if _machine_of_base(engine) == machine:
         return
     say(f"pulling {BASE}")
     if _succeeds(engine.docker("pull", "--quiet", BASE), engine.environ):
         return
+    if machine != platform.machine():
+        raise EngineError(f"{BASE}: cannot be pulled for {machine}: see that Docker reaches its registry")
     say(f"no registry answers: making {BASE} from Debian's packages")
     if shutil.which("debootstrap") is None or os.geteuid() != 0:
         raise EngineError(f"{BASE}: cannot be pulled, and making it needs root and the package debootstrap")
@@ -119,15 +147,14 @@ def _web_sources(files: Sequence[Path]) -> list[apt_sources.Source]:
     return [source for source in apt_sources.read_sources(files) if source.uri.startswith(("http://", "https://"))]
 
 
-def _fetch_wheels(say: Callable[[str], None]) -> None:
+def _fetch_wheels(locks: Sequence[str], machine: str, say: Callable[[str], None]) -> None:
     """Fetch the packages of the lock files that are missing in the folder."""
-    machine = platform.machine()
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
     command += ["--only-binary", ":all:", "--implementation", "cp", "--python-version", PYTHON]
     for tag in ("manylinux_2_28", "manylinux_2_17", "manylinux2014"):
         command += ["--platform", f"{tag}_{machine}"]
     command += ["--require-hashes", "--find-links", str(WHEELS), "--dest", str(WHEELS)]
-    for lock in LOCKS:
+    for lock in locks:
         wanted = ["--requirement", str(HOME / "requirements" / lock)]
         if not _succeeds([*command, "--no-index", *wanted]):
             say(f"fetching the wheels of {lock}")
@@ -174,6 +201,6 @@ def _run(
 
 if __name__ == "__main__":
     try:
-        make_images(Engine.find("rosterd"), partial(print, flush=True))
+        make_images(Engine.find("rosterd"), partial(print, flush=True), sys.argv[1:] or tuple(IMAGES))
     except EngineError as error:
         sys.exit(f"images: {error}")

@@ -26,7 +26,7 @@ OF_THE_TERMINAL = ("TERM", "COLORTERM", "NO_COLOR", "FORCE_COLOR", "COLUMNS", "L
 """Variables of the caller's terminal that a command needs. They are not part of a node's environment."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class CommandResult:
     """The exit code of a command, and what it printed."""
 

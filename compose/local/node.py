@@ -29,7 +29,7 @@ class Kind(Enum):
 _DEFINITION_FOLDERS = {Kind.BALANCER: "haproxy", Kind.WEB: "webapp"}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Node:
     """A node with its address and its run directory."""
 
