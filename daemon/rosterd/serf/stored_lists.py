@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
+from rosterd import compat
 from rosterd.members.hosts import HostList
 from rosterd.system.files import MIB, read_regular, replace_file
 from rosterd.system.stored_json import OF_DAMAGE
@@ -35,7 +36,16 @@ def _listing(stored: Listing) -> Listing:
     return {name: {key: str(value) for key, value in tags.items()} for name, tags in stored.items()}
 
 
+def _version_of(path: Path) -> int:
+    try:
+        return int(json.loads(read_regular(path, MAX_BYTES))["version"])
+    except (OSError, *OF_DAMAGE):
+        return VERSION
+
+
 def write_lists(path: Path, lists: Mapping[str, HostList]) -> None:
-    """Raises OSError."""
+    """Raises OSError, also in place of replacing a newer release's file. A damaged file is of no use, and goes."""
+    if (version := _version_of(path)) > VERSION:
+        raise OSError(f"{path} {compat.version_error(version, VERSION)}, or remove the file")
     hosts = {key: {"running": each.running, "departed": each.departed} for key, each in lists.items()}
     replace_file(path, json.dumps({"version": VERSION, "hosts": hosts}).encode())
