@@ -646,3 +646,14 @@ async def test_reload_succeeds_if_the_state_file_cannot_be_written(proxy: Proxy)
             assert (await proxy.reload(node.line(1))).kept_down == 0
         assert logs[0]["event"] == "reload.health_lost"
         assert str(proxy.file.server_state) in logs[0]["error"]
+
+
+async def test_first_servers_of_an_empty_service_wait_for_their_check(proxy: Proxy) -> None:
+    ill, well = Node(is_ill=True), Node()
+    async with serving(ill, well):
+        await proxy.start()
+        await proxy.reload(ill.line(1), well.line(2))
+        assert not (await proxy.server(1)).up
+        async with proxy.flow():
+            await until(well.has_many_requests)
+    assert ill.requests == 0

@@ -39,6 +39,8 @@ from rosterd.system.resolver import addresses_of
 log = structlog.get_logger(__name__)
 
 RESOLVE_WITHIN_S = 1.0
+SHOW_BACKENDS = "show backend"
+"""Unlike the servers' state, it names the backends without servers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +66,9 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
     resolved = await addresses_of(set(hosts.values()), RESOLVE_WITHIN_S)  # first, so that the health is fresh
     try:
         if processes.workers:
+            names = await master.socket.ask(by_master(SHOW_BACKENDS, processes.workers[0].pid))
             servers_state = await master.servers_state(processes.workers[0])
-            read = partial(_read, servers_state, text if is_read else None)
+            read = partial(_read, servers_state, names, text if is_read else None)
             backends, down, new = await in_thread(max(servers_state.count("\n"), text.count("\n")), read)
     except ProxyError as error:
         _log_loss(error)
@@ -79,12 +82,15 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
         _write(file, NO_HEALTH)
 
 
-def _read(servers_state: str, text: str | None) -> tuple[Mapping[str, Mapping[str, RunningServer]], str, str]:
+def _read(
+    servers_state: str, names: str, text: str | None
+) -> tuple[Mapping[str, Mapping[str, RunningServer]], str, str]:
     """Return the servers, and for a reload to `text` the state file's content and further rows for new servers."""
     backends = parse_servers_state(servers_state)
     if text is None:
         return backends, NO_HEALTH, ""
-    return backends, known_down(servers_state, text), new_server_rows(backends, text)
+    with_empty = {name: {} for name in names.splitlines()[1:]} | dict(backends)
+    return backends, known_down(servers_state, text), new_server_rows(with_empty, text)
 
 
 def _write(file: ConfigFile, content: str) -> bool:

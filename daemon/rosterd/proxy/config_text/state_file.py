@@ -19,13 +19,14 @@ Sources: HAProxy's management guide, "show servers state"; configuration manual,
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address
 from itertools import chain, groupby, pairwise
 
 from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
+from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent, read_address
@@ -121,27 +122,49 @@ def _checks(before: frozenset[str], words: Sequence[str]) -> frozenset[str]:
 #
 # - Most of the servers that take the service's requests now must keep doing so. If the reload replaces them, or takes
 #   them out by `weight 0` or `disabled`, the new ones have to serve at once.
+# - Or no server takes them now, so that no request is lost to the check. But a new service may take over the routes of
+#   another: its requests must be able to wait, and servers that it takes over keep serving.
 # - The configuration has `max-spread-checks`. Without it, HAProxy may wait a whole interval before the first check.
 # - The server has a health check and a literal address. Its line does not say how it starts (`disabled`, `init-state`,
 #   `agent-check`, `track`), nor `fall 1`, with which it would need `rise` checks.
 
 _SPREAD = re.compile(r"(?m)^[ \t]*max-spread-checks\b")
+_BACKEND_NAME = re.compile(r"\n[ \t]*(?:backend|listen)[ \t]+(\S+)")
+_WAIT_LINE = re.compile(rf"\n[ \t]*server {WAIT_SERVER} ")
 
 _STOPPING = 3
 """A value of srv_op_state: one check that passes ends this state."""
 
 
 def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: str) -> str:
-    """Return the rows of the state file for the servers that `text` has and `backends`, which run now, do not have."""
+    """Return the rows of the state file for the servers that `text` has and `backends`, which run now, do not have.
+
+    `backends` includes those without servers.
+    """
     if not _SPREAD.search(text):
         return ""
+    in_use = {(each.address, each.port) for servers in backends.values() for each in servers.values() if each.serves}
     rows = []
     for backend, found in groupby(checked_servers(text).items(), key=lambda item: item[0][0]):
         running, wanted = backends.get(backend, {}), {name: server for (_, name), server in found}
         new = [_row(backend, name, server) for name, server in wanted.items() if _is_new(running.get(name), server)]
-        if new and _most_stay(running, wanted):
+        if not new:
+            continue
+        if any(server.serves for server in running.values()):
+            can_wait = _most_stay(running, wanted)
+        elif any(server.location in in_use for server in wanted.values()):
+            can_wait = False
+        else:
+            can_wait = backend in backends or backend in _backends_that_wait(text)
+        if can_wait:
             rows += new
     return "".join(rows)
+
+
+@lru_cache(maxsize=1)
+def _backends_that_wait(text: str) -> Collection[str]:
+    sections = _BACKEND_NAME.split(text)
+    return {name for name, lines in zip(sections[1::2], sections[2::2], strict=True) if _WAIT_LINE.search(lines)}
 
 
 def _most_stay(running: Mapping[str, RunningServer], wanted: Mapping[str, CheckedServer]) -> bool:

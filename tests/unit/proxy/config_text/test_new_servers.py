@@ -80,13 +80,13 @@ def test_no_server_has_a_row_without_a_limit_for_the_first_checks() -> None:
 @pytest.mark.parametrize(
     ("running", "found"),
     [
-        ([], ""),
-        ([running_server("old", up=False)], ""),
+        ([], ROW.replace("new", "old") + ROW),
+        ([running_server("old", up=False)], ROW),
         ([running_server("old"), running_server("gone", "192.0.2.9")], ""),
         ([running_server("old"), running_server("gone", "192.0.2.9", up=False)], ROW),
     ],
 )
-def test_new_server_has_a_row_only_if_most_servers_in_use_stay(running: list[RunningServer], found: str) -> None:
+def test_new_server_has_a_row_unless_most_servers_in_use_go(running: list[RunningServer], found: str) -> None:
     """Otherwise the few remaining servers would get all requests until the first checks have passed."""
     assert rows(text(OLD, "server new 192.0.2.2:80 check"), *running) == found
 
@@ -108,5 +108,11 @@ def test_each_new_server_has_a_row_whatever_its_kind_of_address() -> None:
     assert found == ROW + ROW.replace("new", "six")
 
 
-def test_servers_of_a_new_service_serve_at_once() -> None:
+def test_new_service_whose_requests_can_wait_has_rows_unless_its_servers_are_in_use() -> None:
+    waiting = text("server rosterd:wait abns@wait backup no-check", "server new 192.0.2.2:80 check")
+    assert new_server_rows({}, waiting) == ROW
+    assert new_server_rows({"former-name": {"new": running_server("new", "192.0.2.2")}}, waiting) == ""
+
+
+def test_servers_of_a_new_service_serve_at_once_if_requests_cannot_wait() -> None:
     assert new_server_rows({}, text("server new 192.0.2.2:80 check")) == ""
