@@ -49,6 +49,12 @@ def test_each_balancer_sees_what_the_others_serve(tmp_path: Path) -> None:
         one.until(partial(agree, one), "all balancers to agree again")
         one.daemon.wait_event("balancers.agreed")
 
+        two.write_settings({"proxy": {"server_timeout_s": 7}})
+        one.until(lambda: len({row["settings_digest"] for row in table(one)["balancers"]}) == 2, "two digests")
+        assert not table(one)["agree"]
+        one.write_settings({"proxy": {"server_timeout_s": 7}})
+        one.until(partial(agree, one), "equal timeouts")
+
         assert two.daemon.end() == 0
         one.until(lambda: "is unreachable" in str(table(one).get("differences")), "the missing answer to be reported")
 

@@ -62,6 +62,7 @@ def own_state(report: Report) -> BalancerState:
         routes_digest="" if report.claims is None else _routes_digest(report.claims),
         acme_thumbprint=report.acme.thumbprint if report.acme else "",
         rules_digest=digest_of(own_rules(report)) if report.complete else "",
+        settings_digest=report.settings_digest,
         missing_sets=tuple(sorted({name for each in report.service_table.errors for name in each.missing_sets})),
     )
 
@@ -94,7 +95,7 @@ def balancers_answer(
     """`states` are the balancers' responses, by Serf name."""
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
     found += _lost(report)
-    differences = [*_missing_sets(found), *_differences(found), *differing_accounts(states)]
+    differences = [*_missing_sets(found), *_differences(found), *_other_settings(found), *differing_accounts(states)]
     differences += ({"balancers": each["balancers"], "text": each["text"], "for_s": None} for each in rules)
     return {
         "agree": not differences,
@@ -124,6 +125,7 @@ def _row(balancer: _Asked, *, is_self: bool) -> schema.Balancer:
         "members": state.members if state else None,
         "servers_digest": (state.servers_digest or None) if state else None,
         "rules_digest": (state.rules_digest or None) if state else None,
+        "settings_digest": (state.settings_digest or None) if state else None,
         "serving_for_s": state.serving_for_s if state and state.servers_digest else None,
         "acme_thumbprint": (state.acme_thumbprint or None) if state else None,
     }
@@ -150,6 +152,21 @@ def _differences(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
     by_size = sorted(groups.values(), key=lambda group: len(group.names), reverse=True)
     for group in by_size[1:]:
         yield _difference(group, by_size[0])
+
+
+def _other_settings(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
+    """Compare the balancers of each version, since another version may have other keys and ship other values."""
+    by_version: dict[str, dict[str, list[str]]] = {}
+    for each in balancers:
+        if each.state and each.state.settings_digest:
+            groups = by_version.setdefault(each.state.version, {})
+            groups.setdefault(each.state.settings_digest, []).append(each.name)
+    for groups in by_version.values():
+        most, *others = sorted(groups.values(), key=len, reverse=True)
+        for names in others:
+            verb = "differs" if len(names) == 1 else "differ"
+            text = f"{_listed(names)} {verb} from {_listed(most)} in settings such as timeouts: compare rosterd.toml"
+            yield {"balancers": names, "text": text, "for_s": None}
 
 
 def _missing_sets(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:

@@ -502,12 +502,23 @@ def _unmatched(status: Json) -> str:
     return ", ".join([*shown, f"{more} more"] if more > 0 else shown)
 
 
-BALANCER_TITLES = ("Balancer", "Address", "State", "Digest", "Since", "Rules", "Members", "rosterd", "HAProxy")
+BALANCER_TITLES = (
+    "Balancer",
+    "Address",
+    "State",
+    "Digest",
+    "Since",
+    "Rules",
+    "Settings",
+    "Members",
+    "rosterd",
+    "HAProxy",
+)
 
 
 def balancer_cells(row: Json) -> tuple[str, ...]:
     if not row["answers"]:
-        return row["name"], row["address"], "unreachable", *([UNKNOWN] * 6)
+        return row["name"], row["address"], "unreachable", *([UNKNOWN] * 7)
     return (
         f"{row['name']} (this one)" if row["is_self"] else row["name"],
         row["address"],
@@ -515,6 +526,7 @@ def balancer_cells(row: Json) -> tuple[str, ...]:
         row["servers_digest"] or UNKNOWN,
         duration(row["serving_for_s"]),
         row.get("rules_digest") or UNKNOWN,
+        row.get("settings_digest") or UNKNOWN,
         str(row["members"]),
         row["version"],
         row["haproxy"] or UNKNOWN,

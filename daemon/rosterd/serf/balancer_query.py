@@ -52,6 +52,7 @@ def payload_of(state: BalancerState) -> bytes:
         **({"o": state.routes_digest} if state.routes_digest else {}),
         **({"t": state.acme_thumbprint} if state.acme_thumbprint else {}),
         **({"u": state.rules_digest} if state.rules_digest else {}),
+        **({"e": state.settings_digest} if state.settings_digest else {}),
         **({"x": state.missing_sets[:MAX_MISSING_SETS]} if state.missing_sets else {}),
     }
     return with_digests(response, state.digests)
@@ -112,6 +113,7 @@ def state_in(payload: bytes) -> BalancerState:
         routes_digest=_word({"o": "", **response}, "o"),
         acme_thumbprint=_word({"t": "", **response}, "t"),
         rules_digest=_word({"u": "", **response}, "u"),
+        settings_digest=_word({"e": "", **response}, "e"),
         missing_sets=_words(response.get("x", [])),
     )
 

@@ -42,6 +42,12 @@ def test_balancers_that_serve_the_same_agree() -> None:
     assert [(each["name"], each["is_self"]) for each in found["balancers"]] == [("lb1", True), ("lb2", False)]
 
 
+def test_settings_are_compared_within_a_version() -> None:
+    usual, other = replace(ALIKE, settings_digest="1"), replace(ALIKE, settings_digest="2")
+    found = answer({"lb1": usual, "lb2": other, "lb3": usual, "lb4": replace(other, version="9"), "lb5": ALIKE})
+    assert [each["balancers"] for each in found["differences"]] == [["lb2"]]
+
+
 def test_balancer_whose_agent_has_failed_is_listed() -> None:
     found = answer({"lb1": ALIKE}, gone="failed")
     assert [(each["name"], each["answers"]) for each in found["balancers"]] == [("lb1", True), ("gone", False)]
