@@ -298,7 +298,7 @@ def service_lines(
         rate=_figure(service.get("rate_per_s")),
         active=_active(service),
         errors=_figure(service.get("errors")),
-        notes=tuple(_service_notes(service)),
+        notes=(*_service_notes(service), *_versions(service)),
         setup=_setup(routing) if routing else "",
         is_tcp=routing is not None and _route(routing) == routing["bind"],
         is_declared=is_declared(service),
@@ -329,6 +329,12 @@ def _setup(routing: Json) -> str:
     source = f"members with {_tags(routing['match'])}" if routing["match"] else "static"
     stripped = " The path prefix is stripped." if routing.get("strip_path") else ""
     return f"Listens on {routing['bind']}.{stripped} Servers: {source}. Algorithm: {routing['balance']}."
+
+
+def _versions(service: Json) -> Iterator[str]:
+    for word in ("release", "image"):
+        if values := service.get(f"{word}s"):
+            yield f"{word} {' and '.join(values)}"
 
 
 def _service_notes(service: Json) -> Iterator[str]:
