@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Network, IPv6Network
-from itertools import product
 from typing import Any, Final, Literal, Self, TypeAlias, TypeVar
 
 from pydantic import Field, model_validator
 
 from rosterd.model.watched_file import WatchedFile
 from rosterd.services import logins, rules
+from rosterd.services.networks import intersection
 from rosterd.services.spec import ServiceSettings
 from rosterd.values import Networks, Section
 
@@ -142,18 +141,10 @@ def _common_networks(sources: _Sources) -> Networks | None:
         return None
     common, *others = given.values()
     for networks in others:
-        overlaps = (_overlap(one, other) for one, other in product(common, networks))
-        common = tuple(dict.fromkeys(each for each in overlaps if each is not None))
+        common = intersection(common, networks)
     if not common:
         raise _ConflictError(f"no client is in the networks of {' and '.join(given)}", "widen allow in one of them")
     return tuple(common)
-
-
-def _overlap(one: IPv4Network | IPv6Network, other: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network | None:
-    """Two networks that overlap have the smaller one in common."""
-    if one.network_address in other or other.network_address in one:
-        return max(one, other, key=lambda network: network.prefixlen)
-    return None
 
 
 def _all_headers(sources: _Sources, key: str) -> Mapping[str, str]:
