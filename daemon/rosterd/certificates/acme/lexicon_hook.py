@@ -8,22 +8,18 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import sys
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rosterd.certificates.acme.dns_credentials import HookFailed, read_options, read_token
+from rosterd.certificates.acme.dns_credentials import HookFailed, check_options, check_token, read_options, read_token
 
 if TYPE_CHECKING:
     from lexicon.interfaces import Provider
 
 TTL_S: Final = 60
-
-_MORE_THAN_A_TOKEN = re.compile(r"""["'].*["']|Bearer .*|(export )?\w*(token|key)\s*=\s*[^=].*""", re.IGNORECASE)
-"""A line that was copied from a header, from lego's variables or from certbot's credentials."""
 
 
 def main(action: str, name: str = "", value: str = "") -> None:
@@ -78,14 +74,14 @@ def _options(kind: type[Provider]) -> dict[str, str]:
     options = {}
     if file := os.environ["ACME_DNS_OPTIONS_FILE"]:
         options = read_options(Path(file))
+        check_options(options, f"acme.dns_options_file {file}")
     if file := os.environ["ACME_DNS_TOKEN_FILE"]:
         if "auth_token" not in defaults:
             raise HookFailed(f"takes no token: use acme.dns_options_file, with the keys {', '.join(defaults)}")
         if "auth_token" in options:
             raise HookFailed("acme.dns_token_file and auth_token in acme.dns_options_file exclude each other")
         options["auth_token"] = read_token(Path(file))
-        if _MORE_THAN_A_TOKEN.fullmatch(options["auth_token"]):
-            raise HookFailed(f"acme.dns_token_file {file}: write the token alone, without a name or quotes")
+        check_token(options["auth_token"], f"acme.dns_token_file {file}")
     if options.keys() - {*defaults, "ttl"}:
         raise HookFailed(f"acme.dns_options_file has an unknown key: the keys are {', '.join(defaults)} and ttl")
     return {key: each for key, each in defaults.items() if each is not None} | options
