@@ -14,7 +14,7 @@ import click
 
 from rosterd.errors import RosterdError
 from rosterd.services.htpasswd import MAX_PASSWORD_LENGTH, check_user, with_user
-from rosterd.system.files import MIB, Rights, not_utf8, read_text, replace_file, rights_of
+from rosterd.system.files import MIB, Rights, decoded, not_utf8, read_text, replace_file, rights_of
 
 _OF_NEW_FILE: Final = Rights(0o644)
 """As by `htpasswd`: the daemon runs as another user."""
@@ -38,14 +38,34 @@ def passwd(file: Path, user: str) -> int:
 
 def _read_password() -> bytes:
     if sys.stdin.isatty():
-        password = str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True)).encode()
+        password = str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     else:
-        password = sys.stdin.buffer.read(MIB).removesuffix(b"\n").removesuffix(b"\r")
+        password = _piped_line()
     if not password:
         raise ValueError("the password is empty: type it in a terminal, or pipe it into this command")
-    if len(password) > MAX_PASSWORD_LENGTH or min(password) < ord(" "):
+    if len(password.encode()) > MAX_PASSWORD_LENGTH or min(password) < " ":
         raise ValueError(f"the password is not one line of at most {MAX_PASSWORD_LENGTH} bytes: choose another one")
-    return password
+    if surplus := _surplus_in(password):
+        click.echo(f"warning: the password includes {surplus}: if that is a mistake, set it again", err=True)
+    return password.encode()
+
+
+def _piped_line() -> str:
+    try:
+        return decoded(sys.stdin.buffer.read(MIB)).strip("\n")
+    except UnicodeDecodeError:
+        raise ValueError("the password is not UTF-8, which browsers send: save it as UTF-8, or type it") from None
+
+
+def _surplus_in(password: str) -> str:
+    """Return what a paste or the `echo` of Windows may have added. It stays, since it may be meant."""
+    if password != password.strip():
+        return "a blank at its start or end"
+    if not password.isprintable():
+        return "an invisible character"
+    if password[0] == password[-1] and password[0] in "\"'":
+        return "the quotes around it"
+    return ""
 
 
 def _hashed(password: bytes) -> str:
