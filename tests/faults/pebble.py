@@ -74,6 +74,9 @@ class Pebble:
     def send_challenges_to(self, *balancers: Balancer) -> None:
         self._balancers = itertools.cycle([(each.address, each.haproxy.port) for each in balancers])
 
+    def send_challenges_through(self, address: str, port: int) -> None:
+        self._balancers = itertools.repeat((address, port))
+
     def respond(self, _path: str, _body: bytes, forward: Forward) -> Response:
         return forward()
 
