@@ -44,9 +44,9 @@ def sentence(row: Mapping[str, Any]) -> str:
         return f"{name} is not ordered: {row['reason']}"
     remedy, budget = row.get("remedy", ""), row.get("budget", "")  # a daemon of 0.3.0 has neither
     text = f"{remedy}. It {_standing(row)}" if remedy else f"{name} {_standing(row)}"
-    if row["reason"] not in {"", remedy}:
-        text += ": " + with_url_once(row["reason"])
-    if budget not in {"", row["reason"]}:
+    if reason := row["reason"].removeprefix(remedy).removeprefix("; "):
+        text += ": " + with_url_once(reason)
+    if budget not in row["reason"]:
         text += f"; {budget}"
     if row["next_attempt_at"]:
         text += f"; {'renewal' if state == 'valid' else 'next attempt'} at {row['next_attempt_at']}"

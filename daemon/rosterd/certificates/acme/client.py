@@ -25,7 +25,7 @@ from josepy.interfaces import JSONDeSerializable
 
 from rosterd import __version__
 from rosterd.certificates.acme.account import AccountKey, new_private_key
-from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, Failure, Order, Scope
+from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, MAX_POLL_S, Failure, Order, Scope
 from rosterd.certificates.acme.schedule import Advice
 from rosterd.certificates.changes import BadCertificate, Certificate
 from rosterd.certificates.pem import read_certificate
@@ -34,7 +34,7 @@ from rosterd.settings.acme import AcmeSettings
 
 TIMEOUT_S: Final = 30
 MAX_REASON: Final = 2000
-MIN_POLL_S, MAX_POLL_S = 0.25, 30.0
+MIN_POLL_S: Final = 0.25
 MAX_ORDER_S: Final = HOUR_S
 """An order is given up if the CA takes longer for one of its steps."""
 
@@ -110,8 +110,8 @@ class Client:
             else:
                 self._require_progress(order, body)
         now = time.time()
-        delay_s = min(max(MIN_POLL_S, (now - order.waiting_since) / 4), MAX_POLL_S)
-        return replace(order, poll_at=now + max(delay_s, min(self._last.retry_after_s, DAY_S)))
+        delay_s = max(MIN_POLL_S, (now - order.waiting_since) / 4, self._last.retry_after_s)
+        return replace(order, poll_at=now + min(delay_s, MAX_POLL_S))
 
     def advice(self, certificate: Certificate) -> Advice:
         """Return the CA's renewal information; never raises, since renewals do not depend on it."""

@@ -17,6 +17,9 @@ HOUR_S: Final = 3600.0
 DAY_S: Final = 24 * HOUR_S
 WEEK_S: Final = 7 * DAY_S
 
+MAX_POLL_S: Final = 30.0
+"""An open order is polled at least this often. Its `Retry-After` is only an estimate, and may be a whole day."""
+
 T = TypeVar("T")
 
 
@@ -159,7 +162,7 @@ class Ledger:
         return replace(
             self,
             backoffs={name: each for name, each in self.backoffs.items() if name in wanted or each.until > before},
-            orders={name: each for name, each in self.orders.items() if each.placed_at > now - WEEK_S},
+            orders={name: _due_soon(each, now) for name, each in self.orders.items() if each.placed_at > now - WEEK_S},
             collisions={name: each for name, each in self.collisions.items() if name in wanted},
             order_budget=_not_after(self.order_budget, now),
             trial_budget=_not_after(self.trial_budget, now),
@@ -174,6 +177,11 @@ _NO_BACKOFF: Final = Backoff()
 
 def without(mapping: Mapping[str, T], name: str) -> dict[str, T]:
     return {other: each for other, each in mapping.items() if other != name}
+
+
+def _due_soon(order: Order, now: float) -> Order:
+    """A later time was stored by an earlier release, or before the clock was set back."""
+    return replace(order, poll_at=min(order.poll_at, now + MAX_POLL_S))
 
 
 def _not_after(budget: Budget, now: float) -> Budget:

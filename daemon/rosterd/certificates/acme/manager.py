@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
@@ -72,6 +72,7 @@ class AcmeManager:
         self._prepared = AcmeSettings()
         self._state_dir = Path()
         self._wanted: tuple[Settings, Sequence[ServiceSettings]] | None = None
+        self._removed: frozenset[str] = frozenset()
         self._services_of: Mapping[str, Sequence[str]] = {}
         self._names: Mapping[str, float] = {}
         self._known_balancers: Balancers | None = None
@@ -105,17 +106,24 @@ class AcmeManager:
             with contextlib.suppress(AcmeError):  # `run` tries again, and reports it
                 await self._load(settings.acme)
 
-    def want(self, settings: Settings, services: Sequence[ServiceSettings]) -> None:
-        """Follow these proven settings, and take the names of their services."""
-        if self._wanted is not None and settings is self._wanted[0] and services is self._wanted[1]:
+    def want(self, settings: Settings, services: Sequence[ServiceSettings], removed: Iterable[str] = ()) -> None:
+        """Follow these proven settings, and take the names of their services, except those of the `removed` ones."""
+        removed = frozenset(removed)
+        is_known = self._wanted is not None and settings is self._wanted[0] and services is self._wanted[1]
+        if is_known and removed == self._removed:
             return
         if self._settings.enabled and settings.acme != self._settings:
             self.retry()
         self._settings, self._state_dir, self._wanted = settings.acme, settings.proxy.state_dir, (settings, services)
+        self._removed = removed
         self._take_names()
 
     def _take_names(self) -> None:
-        self._services_of = names_of(*self._wanted, self._issued) if self._wanted and self._settings.enabled else {}
+        self._services_of = {}
+        if self._wanted and self._settings.enabled:
+            settings, services = self._wanted
+            present = (each for each in services if each.name not in self._removed)
+            self._services_of = names_of(settings, present, self._issued)
         now = self._now()
         self._names = {name: self._names.get(name, now) for name in self._services_of}
         self._woken.set()

@@ -322,6 +322,9 @@ class Schedule:
         if is_needed:
             check, budget = self.checks.get(name, ""), self._spent_budget(name)
             reason = failure or ("" if state is State.VALID else self._delay(name))
+            if earlier := self._earlier_ca(name):
+                origin = f"the certificate in use is from the earlier CA at {earlier}"
+                reason = f"{reason}; {origin}" if reason else origin
             return NameStatus(name, state, reason, served.expires_at, next_at, check if reason else "", budget)
         if not failure and name in self.not_redirected:
             return NameStatus(
@@ -354,7 +357,15 @@ class Schedule:
             overdue_at = min(overdue_at, self.issued[name].at_share(OVERDUE_AT))
         if self.now >= overdue_at:
             return State.OVERDUE
-        return State.FAILED if has_failed else State.VALID
+        if has_failed:
+            return State.FAILED
+        return State.PENDING if self._earlier_ca(name) else State.VALID
+
+    def _earlier_ca(self, name: str) -> str:
+        """Return the other CA whose certificate a name still has. Clients may not trust it, as with a staging CA."""
+        if name not in self.issued or self.is_renewal(name):
+            return ""
+        return self.issued[name].directory
 
     def _failure(self, name: str) -> str:
         """Return what has gone wrong for a name that is needed now."""

@@ -195,3 +195,15 @@ def test_balancers_take_turns():
     delays = [stagger_s(Balancers(this, tuple(each for each in all_ if each is not this))) for this in all_]
     assert delays == [0, 5, 10, 15, 20, 20, 20]
     assert schedule(A, stagger_s=5).next_job().due_at == NOW + 5
+
+
+def test_order_that_was_parked_for_a_day_is_polled_within_a_minute():
+    stored = Ledger().with_order(A, Order("", "", NOW, poll_at=NOW + DAY_S))
+    assert schedule(A, ledger=stored.pruned({A}, NOW)).next_job().due_at <= NOW + 60
+
+
+def test_certificate_of_an_earlier_ca_is_not_valid():
+    waiting = schedule(A, certificates=[issued(A, NOW, directory=PRIVATE.directory)])
+    statuses = [each.status_of(A) for each in (waiting, after_failure(waiting, A))]
+    assert [each.state for each in statuses] == [State.PENDING, State.FAILED]
+    assert all(PRIVATE.directory in each.reason for each in statuses)
