@@ -5,6 +5,8 @@ import socket
 import pytest
 
 from tests.support.balancer import Balancer
+from tests.support.rendering import extending
+from tests.support.rules import Edge
 
 PROXY, CLIENT = "127.0.0.77", "127.0.0.88"
 FORGED = (
@@ -90,3 +92,21 @@ def test_proxy_protocol_names_the_client_and_ipv4_stays_ipv4(balancer):
         assert seen(balancer, PROXY, *FORGED, before=line) == own(balancer, forwarded)
     assert seen(balancer, CLIENT) == own(balancer, CLIENT)
     assert seen(balancer, CLIENT, before=f"PROXY TCP4 198.51.100.7 192.0.2.1 1234 {port}\r\n") == {}
+
+
+@pytest.mark.parametrize("trusted", [None, [PROXY]])
+def test_forwarded_host_is_that_of_the_request_or_of_a_trusted_proxy(tmp_path, trusted):
+    def forwarded(host, *headers, source=CLIENT):
+        return edge.get("/", host, *headers, source=source).headers["seen"]
+
+    edge, forged = Edge(tmp_path), "X-Forwarded-Host: other.example"
+    echo = extending(frontend="    http-request return hdr seen %[req.fhdr(x-forwarded-host,1)]")
+    renamed = {"name": "renamed", "hosts": ["b.test"], "request_headers": {"Host": "localhost"}}
+    edge.start({"name": "app"}, renamed, template=echo, trusted_proxies=trusted, forwarded_host=True)
+    try:
+        assert forwarded("a.test:8080", forged) == "a.test:8080"
+        assert forwarded("a.test", source=PROXY) == "a.test"
+        assert forwarded("a.test", forged, source=PROXY) == ("other.example" if trusted else "a.test")
+        assert not forwarded("b.test", forged)
+    finally:
+        edge.haproxy.stop()

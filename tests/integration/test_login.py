@@ -9,11 +9,21 @@ import pytest
 from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, refusals_in
 from tests.support.auth_server import LOGIN_PAGE, SESSION, AuthServer
 from tests.support.polling import until
+from tests.support.rendering import extending
 from tests.support.rules import Edge, credentials, response_on, served_by
 from tests.support.web_server import WebServer
 
 FORGED = "Remote-User: eve", "remote_user: eve", "Remote.Groups: eve"
 LOGIN = {"service": "auth", "path": "/verify?group=a", "headers": ["Remote-User", "Remote-Groups"], "prefix": "/sso"}
+CACHING = """
+    http-request set-var(txn.line_0) req.fhdr(line-0)
+    http-request set-var(txn.line_1) req.fhdr(line-1)
+    http-response add-header Cache-Control %[var(txn.line_0)] if { var(txn.line_0) -m found }
+    http-response add-header Cache-Control %[var(txn.line_1)] if { var(txn.line_1) -m found }
+    http-response set-header CDN-Cache-Control max-age=99
+    http-response set-header Expires tomorrow
+"""
+"""Lets a request choose the cache headers of its server's response."""
 
 
 @pytest.fixture(scope="module")
@@ -41,6 +51,7 @@ def edge(tmp_path_factory, web, auth):
         served_by(web, name="orphan", hosts=["orphan.test"], forward_auth={**LOGIN, "service": "undeclared"}),
         served_by(web, name="open", hosts=["open.test"]),
         served_by(auth, name="auth", hosts=["auth.test"], retry_on="none"),
+        template=extending(backend=CACHING),
         sections={"rules": {"sso": sso}, "declared": [{"hosts": ["*.apps.test"]}]},
         last_server_grace_s=5,
         maxconn=20,
@@ -96,13 +107,31 @@ def test_refusal_of_head_has_no_body(edge):
     assert (head.split()[1], body) == (b"302", b"")
 
 
-def test_renewed_session_reaches_the_client_and_no_cache(edge):
+def test_renewed_session_reaches_the_client_and_no_shared_cache(edge):
     response = edge.get("/", "a.test", "Cookie: session=renewed")
 
     assert response.server
     assert response.headers.get_all("Set-Cookie") == ["a=1", "b=2"]
-    assert response.headers["Cache-Control"] == "no-store"
+    assert response.headers["Cache-Control"] == "private, max-age=60"
     assert edge.get("/", "a.test", SESSION).headers["Cache-Control"] == "max-age=60"
+
+
+@pytest.mark.parametrize(
+    ("lines", "kept"),
+    [
+        ([], set()),
+        (["Public, max-age=9, s-maxage=99, immutable"], {"max-age=9", "immutable"}),
+        (["max-age=9", "public"], {"max-age=9"}),
+        (['private="a, b", max-age=9'], {"max-age=9"}),
+        (["no-store"], {"no-store"}),
+    ],
+)
+def test_browser_caches_a_response_that_renews_the_session(edge, lines, kept):
+    wanted = (f"Line-{number}: {line}" for number, line in enumerate(lines))
+    headers = edge.get("/", "api.test", "Cookie: session=renewed", *wanted).headers
+
+    assert set(",".join(headers.get_all("Cache-Control")).replace(" ", "").split(",")) == {"private", *kept}
+    assert (headers["CDN-Cache-Control"], headers["Expires"]) == (None, "tomorrow")
 
 
 def test_body_is_kept_from_the_auth_server(edge, auth):
@@ -168,8 +197,18 @@ def test_prefix_leads_to_the_auth_server(edge, auth):
     path, headers = auth.questions[-1]
     assert (path, headers["X-Forwarded-Host"]) == ("/sso/callback?code=1", "a.test")
 
-    edge.get("/sso/%2e%2e/admin")
-    assert auth.questions[-1][0] == LOGIN["path"]
+
+@pytest.mark.parametrize("step", ["../", "%2e%2e/", "..%2f", ".%2E%5c", "%252e%252e/", "..;/", "%%/../../"])
+def test_dot_segment_is_refused_whatever_the_auth_server_would_say(edge, step):
+    for prefix in "/public", "/hooks", "/sso":
+        path = f"{prefix}/{step}admin/"
+        assert [edge.get(path, host, SESSION).status for host in ("a.test", "api.test", "open.test")] == [400, 400, 200]
+
+
+def test_other_dots_pass(edge):
+    for path in "/compare/a..b", "/..data", "/.well-known/x", "/a%2Fb//c", "/100%25", "/?next=/../a":
+        assert edge.get(path, "a.test", SESSION).server, path
+    assert edge.get("*", method="OPTIONS").server
 
 
 def test_password_and_login_are_both_needed_and_no_set_exempts_from_the_password(edge):

@@ -36,6 +36,9 @@ def verdicts(
     router = Router(report.services, report.unrouted, report.service_table.fences)
     if is_ambiguous(report.services, router, host, path, service.name):
         yield Effect("paths", "400: a server might read the path as a protected one", "write it as `paths` has it")
+    elif service.forward_auth and resolved(path) == ANYWHERE:
+        text = "400: the auth server and the application might read the path differently"
+        yield Effect("forward_auth", text, "write it without `..`, `%%` or a leading `//`")
     if service.rules:
         yield Effect("rules", f"the rules include those of {', '.join(f'[rules.{name}]' for name in service.rules)}")
     yield from _access(report, service, client)

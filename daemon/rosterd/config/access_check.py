@@ -12,6 +12,7 @@ from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.services.keys import Duty
+from rosterd.services.networks import Network
 from rosterd.settings import ServiceSettings, Settings
 
 _COMMENT = re.compile(r"(?m)^[ \t]*#.*")
@@ -47,9 +48,14 @@ def _unenforced(services: Iterable[ServiceSettings], config: str) -> Iterable[tu
     asks_for_passwords = "http_auth" in config and _REFUSES_USER.search(config)
     asks_auth_server = all(word in config for word in _OF_FORWARD_AUTH)
     for each in services:
-        if not networks.issuperset(map(str, each.allow or ())):
+        if any(networks.isdisjoint(_spellings(network)) for network in each.allow or ()):
             yield each.name, "services.allow"
         if each.basic_auth_file and not asks_for_passwords:
             yield each.name, "services.basic_auth_file"
         if each.forward_auth and not asks_auth_server:
             yield each.name, "services.forward_auth"
+
+
+def _spellings(network: Network) -> tuple[str, str]:
+    """The fragment `networks` writes IPv4 in its mapped form."""
+    return str(network), f"::ffff:{network.network_address}/{96 + network.prefixlen}"

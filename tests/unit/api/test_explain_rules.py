@@ -39,7 +39,7 @@ SERVICES = (
         ("a.test/admin", None, "paths basic_auth_file", False),
         ("b.test/", None, "hosts maintenance", False),
         ("c.test/hooks/a", None, "hosts rules auth_exempt_paths", True),
-        ("c.test/hooks/%252e%252e/a", None, "hosts rules forward_auth", True),
+        ("c.test/hooks/%252e%252e/a", None, "hosts forward_auth", False),
         ("d.test/", None, "hosts forward_auth", False),
     ],
 )

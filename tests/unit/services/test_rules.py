@@ -85,7 +85,7 @@ def test_shipped_template_ignores_no_key_and_a_whole_one_is_warned_of():
     [
         WHOLE_TEMPLATE,
         WHOLE_TEMPLATE + "# service.allow service.basic_auth_file 10.0.0.0/8 http_auth\n",
-        SHIPPED_SOURCE.replace("    acl {{ service.rules }}:allows", "#").replace("http_auth", "other"),
+        SHIPPED_SOURCE.replace("    acl {{ name }} {{ address }}", "#").replace("http_auth", "other"),
         "".join(line for line in SHIPPED_SOURCE.splitlines(True) if "deny deny_status 40" not in line),
     ],
     ids=["whole", "comment", "lines removed", "refusals removed"],
