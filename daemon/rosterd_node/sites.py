@@ -26,6 +26,13 @@ def declares(tags: Mapping[str, str]) -> bool:
     return "hosts" in tags or "paths" in tags
 
 
+def names_in(tags: Mapping[str, str]) -> str:
+    """Return a text that is equal for members whose sites have the same hosts and paths; empty without a site."""
+    if not declares(tags):
+        return ""
+    return repr(sorted(each for each in tags.items() if each[0].endswith(LISTS)))
+
+
 def split_tag(tag: str) -> tuple[str, str]:
     """Return the further site that a tag could belong to, and the rest of it. The site is empty if there is none."""
     site, _, rest = tag.partition(".")

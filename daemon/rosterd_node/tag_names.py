@@ -9,10 +9,14 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from rosterd_node.tags import LISTS, REGISTRAR, switch
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 ALLOW, PASSWORD, LOGIN, RULES = "allow", "basic_auth_file", "forward_auth", "rules"
+LOGIN_WORD = "auth"
+"""Either a password or a login."""
 
 _DENY = "deny|denied|blacklist|blocklist"
 _PROTECTIONS = {
@@ -57,6 +61,39 @@ def protection_named(tag: str) -> str:
 def suggests_login(tag: str) -> bool:
     """Return whether a tag such as `auth` may ask for a password or a login. Other programs use these names too."""
     return _LOGIN_WORDS.fullmatch(_letters(tag)) is not None
+
+
+@lru_cache(maxsize=1024)
+def protection_in_label(key: str) -> str:
+    """Return the protection that any part of the label `rosterd.KEY` nearly names; `LOGIN_WORD` for one like `auth`.
+
+    This is wider than for a tag, since no other program has such a label.
+    """
+    words = key.split(".")
+    if words[0] in ("port", "weight", "state", "service", REGISTRAR) or words[-1] in LISTS:
+        return ""  # the other words name a service or a site
+    for word in (key, *reversed(words)):
+        if protection := protection_named(word) or _with_one_wrong_letter(_letters(word)):
+            return protection
+    return LOGIN_WORD if any(map(suggests_login, (key, *words))) else ""
+
+
+def _with_one_wrong_letter(word: str) -> str:
+    for name in (ALLOW, RULES):
+        if len(word) == len(name) and sum(map(str.__ne__, word, name)) == 1 and word not in ("roles", "alloy"):
+            return name
+    return ""
+
+
+def right_label(protection: str, site: str = "") -> str:
+    """Return the remedy for a label that asks for a protection in vain. `site` is empty, or ends with a dot."""
+    if protection == ALLOW:
+        return f"write rosterd.{site}allow=NETWORKS, with the networks of the clients to admit"
+    return f"write rosterd.{site}rules=NAME, with the name of a set [rules.NAME] in the settings"
+
+
+def is_on(value: str) -> bool:
+    return value.lower() not in {"", "none"} and switch(value) is not False
 
 
 def is_denylist(tag: str) -> bool:

@@ -28,6 +28,8 @@ CONTAINER = "registrar.container"
 """The short id of the container, which a restart leaves as it is. It is left out if the tags have no room for it."""
 PORT_SOURCE = "registrar.port"
 """`image` if the tag `port` is not from a label."""
+MISSPELT = "registrar.misspelt."
+"""With a protection after it, the tag that names a label which asks for that protection under a wrong prefix."""
 HEALTH, UNHEALTHY = "registrar.health", "unhealthy"
 """The tag and its value while the container's HEALTHCHECK fails. It counts as a drain that `ready` does not end."""
 

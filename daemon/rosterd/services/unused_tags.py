@@ -23,15 +23,19 @@ from rosterd_node.sites import service_of, split_tag, tags_by_site
 from rosterd_node.tag_names import (
     ALLOW,
     LOGIN,
+    LOGIN_WORD,
     PASSWORD,
     RULES,
     has_address,
     is_denylist,
+    is_on,
     meant,
+    protection_in_label,
     protection_named,
+    right_label,
     suggests_login,
 )
-from rosterd_node.tags import BALANCER, LISTS, REGISTRAR, quoted, switch
+from rosterd_node.tags import BALANCER, LISTS, MISSPELT, REGISTRAR, quoted
 
 _OF_MEMBER: Final = ("role", "port", "weight", "state")
 _TAGS: Final = (*_OF_MEMBER, *declaration.TAGS)
@@ -93,12 +97,31 @@ class _Judge:
     def unused(self, tags: Mapping[str, str]) -> Iterator[UnusedTag]:
         services, by_site = self._matching.services_of(tags), tags_by_site(tags)
         site_of = {service_of(tags, site): site for site in by_site}
+        findings, near_misses = list[UnusedTag](), list[UnusedTag]()
         for site, own in by_site.items():
-            matched = [service for service in services if site_of.get(service.name, "") == site]
+            matched = [service for service in services if site_of.get(service.declared_as, "") == site]
             found = _Site(f"{site}." if site else "", own, matched, is_from_labels=REGISTRAR in tags)
-            yield from self._of_site(found)
+            findings += self._of_site(found)
             if not site and declaration.declares(tags):
-                yield from self._of_absent_sites(found, tags, services)
+                findings += self._of_absent_sites(found, tags, services)
+            if found.is_from_labels:
+                near_misses += self._of_near_misses(found, services)
+        barred = {(each.tag, each.bars) for each in findings}
+        yield from (each for each in near_misses if (each.tag, each.bars) not in barred)
+        yield from (each for each in findings if each.bars or all(each.tag != miss.tag for miss in near_misses))
+
+    def _of_near_misses(self, site: _Site, services: Sequence[ServiceSettings]) -> Iterator[UnusedTag]:
+        """Yield a bar for each label that nearly asks for a protection which a service lacks."""
+        for tag, value in sorted(site.tags.items()):
+            written, key = site.prefix + tag, protection_in_label(tag)
+            if tag.startswith(MISSPELT):
+                remedy = right_label(tag.removeprefix(MISSPELT))
+                yield from (_bar(value, service, remedy) for service in services)
+            elif key and tag not in _TAGS and written not in self._named and is_on(value):
+                may_name_a_site = not site.prefix and "." in tag
+                for service in services if may_name_a_site else site.services:
+                    if not _has_protection(self._main(service), tag, key, value):
+                        yield _bar(written, service, _way_to_protect(site, tag, key, self._main(service)))
 
     def _of_absent_sites(
         self, main: _Site, tags: Mapping[str, str], services: Sequence[ServiceSettings]
@@ -108,7 +131,7 @@ class _Judge:
         If such a site is refused, the main one on the same port would serve what it protects. If its name is
         misspelt, any site of the member may be the one that was meant.
         """
-        present = {service.name for service in services}
+        present = {service.declared_as for service in services}
         for tag in sorted(tags.keys() - self._named):
             site, rest = split_tag(tag)
             has_own_port = tags.get(f"{site}.port", tags.get("port")) != tags.get("port")
@@ -148,7 +171,7 @@ class _Judge:
         written = site.prefix + tag
         remedy = f"for a password or a login, name a [rules.NAME] of the settings in {site.prefix}rules"
         open_services = [service for service in site.services if not _authenticates(self._main(service))]
-        if site.is_from_labels and _is_on(site.tags[tag]) and open_services:
+        if site.is_from_labels and is_on(site.tags[tag]) and open_services:
             yield from (_bar(written, service, remedy) for service in open_services)
         else:
             yield UnusedTag(written, f"the tag {quoted(written)} protects nothing", remedy)
@@ -184,7 +207,7 @@ class _Judge:
             return has_address(value) or (tag == ALLOW and service.source == "declared")
         if key == RULES:
             return is_ours or any(name in self._rule_sets for name in listed(value))
-        return key in (PASSWORD, LOGIN) and _is_on(value)
+        return key in (PASSWORD, LOGIN) and is_on(value)
 
     def _main(self, service: ServiceSettings) -> ServiceSettings:
         """A canary has the rules of its main service."""
@@ -194,10 +217,6 @@ class _Judge:
 def _bar(tag: str, service: ServiceSettings, remedy: str) -> UnusedTag:
     reason = f"the tag {quoted(tag)} protects nothing, so the member gets no requests of {service.name}"
     return UnusedTag(tag, reason, remedy, service.name)
-
-
-def _is_on(value: str) -> bool:
-    return value.lower() not in {"", "none"} and switch(value) is not False
 
 
 def _authenticates(service: ServiceSettings) -> bool:
@@ -212,7 +231,9 @@ def _place(service: ServiceSettings) -> str:
 
 def _way_to_protect(site: _Site, tag: str, key: str, service: ServiceSettings) -> str:
     if service.source != "declared":
-        return f"set {key} {_place(service)}, or remove the tag"
+        return f"set {RULES if key == LOGIN_WORD else key} {_place(service)}, or remove the tag"
+    if site.is_from_labels and tag not in _TAGS and key not in (PASSWORD, LOGIN):
+        return right_label(key, site.prefix)
     if key not in _TAGS:
         return f"set {key} in a [rules.NAME] of the settings, and write {site.prefix}rules=NAME instead"
     if tag != key:
@@ -224,10 +245,16 @@ def _way_to_protect(site: _Site, tag: str, key: str, service: ServiceSettings) -
 
 def _has_protection(service: ServiceSettings, tag: str, key: str, value: str) -> bool:
     """Return whether the service has the password, login or sets, or admits no client that the tag would refuse."""
+    if key == LOGIN_WORD:
+        return _authenticates(service)
     if key in (PASSWORD, LOGIN):
         return getattr(service, key) is not None
     if key == RULES:
         return set(listed(value) or [""]) <= set(service.rules)
+    return _admits_no_more(service, tag, value)
+
+
+def _admits_no_more(service: ServiceSettings, tag: str, value: str) -> bool:
     try:
         asked = [ip_network(each, strict=False) for each in listed(value)]
     except ValueError:
@@ -304,7 +331,8 @@ def _suspect(entry: Entry | None) -> Member | None:
     """Return the member if one of its tags may be unused."""
     if entry is None or not isinstance(entry.subject, Member) or entry.subject.role == BALANCER:
         return None
-    return entry.subject if any(map(_resembled, entry.subject.tags)) else None
+    tags = entry.subject.tags
+    return entry.subject if REGISTRAR in tags or any(map(_resembled, tags)) else None
 
 
 def warnings_by_tag(found: UnusedTags, table: Table) -> Mapping[UnusedTag, Sequence[str]]:

@@ -4,17 +4,18 @@
 - Ports are given out in rotation, so a balancer with an outdated list finds a closed port and not another container.
 - A container is listed from the first pass of its HEALTHCHECK until it gets its stop signal. Its ports stay open until
   its network is gone.
-- A drain lasts as long as the container runs.
+- A drain lasts as long as the container runs. So does the name of its run, although Docker can rename the container.
 """
 
 from __future__ import annotations
 
+import json
 from copy import deepcopy
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rosterd_node.hosts.listing import MAX_CONTAINERS, PORTS, TARGET, port_tags
-from rosterd_node.tags import HEALTH, UNHEALTHY
+from rosterd_node.hosts.listing import MAX_BYTES_OF_TAGS, MAX_CONTAINERS, PORTS, SINCE, TARGET, port_tags
+from rosterd_node.tags import HEALTH, REGISTRAR, UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -40,6 +41,10 @@ class Run:
     is_stopping: bool = False
 
     @property
+    def size(self) -> int:
+        return len(json.dumps(self.tags))
+
+    @property
     def ports(self) -> list[str]:
         return sorted({self.tags[key] for key in port_tags(self.tags)})
 
@@ -61,12 +66,14 @@ class Inventory:
     ports: dict[str, dict[str, int]] = field(default_factory=dict)
     runs: dict[str, Run] = field(default_factory=dict)
     states: dict[str, dict[str, str]] = field(default_factory=dict)
+    since: dict[str, str] = field(default_factory=dict)
+    """The tag `SINCE` of the first run of each recent role."""
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> Inventory:
         stored = deepcopy(stored)
         runs = {name: Run(**fields) for name, fields in stored["runs"].items()}
-        return cls(stored["next_port"], stored["ports"], runs, stored["states"])
+        return cls(stored["next_port"], stored["ports"], runs, stored["states"], stored.get("since", {}))
 
     def as_json(self) -> dict[str, Any]:
         return asdict(self)
@@ -81,15 +88,20 @@ class Inventory:
         self.ports = {container: ports for container, ports in self.ports.items() if container in containers}
         admitted = {run.id: run for run in self.runs.values() if containers.get(run.id)}
         refused = []
-        for run in reported:
+        size = sum(run.size for run in admitted.values())
+        for each in reported:
+            run = _as_first_named(each, admitted.get(each.id))
             if run.name not in self.runs and not run.is_fit:
                 continue
             has_room = run.id in admitted or len(admitted) < MAX_CONTAINERS
-            if has_room and self._give_ports(run, is_free):
+            growth = run.size - (admitted[run.id].size if run.id in admitted else 0)
+            if has_room and size + growth <= MAX_BYTES_OF_TAGS and self._give_ports(run, is_free):
                 admitted[run.id] = run
+                size += growth
             else:
                 refused.append(run)
         self._keep({run.name: run for run in admitted.values()})
+        self._note_new_roles()
         return refused
 
     def drop_ended(self, interfaces: Collection[str]) -> None:
@@ -120,6 +132,8 @@ class Inventory:
         for key in port_tags(run.tags):
             tags[key] = str(self.ports[run.id][run.tags[key]])
         tags[TARGET] = f"{run.address}:{run.tags['port']}"
+        if SINCE in tags:
+            tags[SINCE] = self.since.get(tags["role"], tags[SINCE])
         if run.is_unhealthy:
             tags[HEALTH] = UNHEALTHY
         return tags | self.states[run.name]
@@ -127,6 +141,12 @@ class Inventory:
     def _keep(self, runs: dict[str, Run]) -> None:
         self.runs = runs
         self.states = {name: self.states.get(name, _states_in(run.tags)) for name, run in runs.items()}
+
+    def _note_new_roles(self) -> None:
+        present = {run.tags["role"]: run.tags[SINCE] for run in self.runs.values() if SINCE in run.tags}
+        self.since = present | self.since
+        if len(self.since) > 2 * MAX_CONTAINERS:
+            self.since = {role: self.since[role] for role in present}
 
     def _give_ports(self, run: Run, is_free: Callable[[int], bool]) -> bool:
         given = self.ports.setdefault(run.id, {})
@@ -146,6 +166,13 @@ class Inventory:
             if port not in taken and is_free(port):
                 return port
         return None
+
+
+def _as_first_named(run: Run, known: Run | None) -> Run:
+    """The tag of the registrar is new at each start, and stays when the container is renamed."""
+    if known is None or REGISTRAR not in run.tags or run.tags[REGISTRAR] != known.tags.get(REGISTRAR):
+        return run
+    return replace(run, name=known.name)
 
 
 def _is_state_tag(key: str) -> bool:

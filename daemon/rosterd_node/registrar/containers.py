@@ -34,6 +34,9 @@ class Container:
     address: str = ""
     mark: str = ""
     endpoints: frozenset[str] = frozenset()
+    image: str = ""
+    created_at: int = 0
+    network_mode: str = ""
 
     @property
     def has_network(self) -> bool:
@@ -87,6 +90,9 @@ def _container(one: Mapping[str, Any], network: str, owner: str) -> Container:
         address=address,
         mark=f"{owner}/{endpoints[network]['EndpointID'][:12]}" if address else "",
         endpoints=frozenset(endpoint.get("EndpointID") or "" for endpoint in endpoints.values()),
+        image=one.get("Image") or "",
+        created_at=one.get("Created") or 0,
+        network_mode=(one.get("HostConfig") or {}).get("NetworkMode") or "",
     )
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rosterd_node.registrar.findings import Finding
 
-EVENTS = ["start", "kill", "die", "destroy", "connect", "disconnect", "health_status"]
+EVENTS = ["start", "kill", "die", "destroy", "rename", "connect", "disconnect", "health_status"]
 PASS_INTERVAL_S = 2.0
 DEFAULT_STOP_TIMEOUT_S = 10
 KILLED_WITHIN_S = 3.0

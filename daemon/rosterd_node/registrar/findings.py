@@ -10,9 +10,16 @@ from typing import TYPE_CHECKING
 from rosterd_node import declaration
 from rosterd_node.endpoints import split_endpoint
 from rosterd_node.registrar.containers import STARTING
-from rosterd_node.registrar.labels import PREFIX, empty_labels, labels_of, role_of, takes_exposed_port
+from rosterd_node.registrar.labels import (
+    PREFIX,
+    empty_labels,
+    labels_of,
+    misprefixed_protections,
+    role_of,
+    takes_exposed_port,
+)
 from rosterd_node.sites import further_sites, split_tag
-from rosterd_node.tag_names import protection_named, suggests_login
+from rosterd_node.tag_names import LOGIN_WORD, is_on, protection_in_label, right_label
 from rosterd_node.tags import LISTS, UNHEALTHY, quoted
 
 if TYPE_CHECKING:
@@ -22,7 +29,7 @@ if TYPE_CHECKING:
     from rosterd_node.registrar.containers import Container
     from rosterd_node.verdicts import Verdict
 
-KNOWN = ("enable", "role", "port", "weight", "state", *declaration.TAGS)
+KNOWN = ("enable", "role", "port", "weight", "state", "try", "fallback", *declaration.TAGS)
 OF_SITE = ("port", *declaration.TAGS)
 """What may follow the name of a further site."""
 FOR_ONE_SERVICE = ("port.", "weight.", "state.", "service.")
@@ -50,14 +57,23 @@ class Finding:
     reason: str
 
 
+@dataclass(frozen=True, slots=True)
+class Closure(Finding):
+    """A label for which the balancers send the container no requests."""
+
+
 def of_labels(container: Container, exposed: Sequence[int]) -> Iterator[Finding]:
     """Yield what is doubtful in the labels of a container on the registrar's network."""
     if container.is_one_off:
         return
     labels, name = labels_of(container), container.name
     sites = further_sites({**labels, "role": role_of(container)})
+    misprefixed = misprefixed_protections(container)
     for label in container.labels:
-        if meant := _meant(label):
+        if labels and label in misprefixed:
+            reason = f"label {quoted(label)} protects nothing, so the container gets no requests"
+            yield Closure("label.misspelt", "warning", name, f"{reason}: {right_label(misprefixed[label])}")
+        elif meant := _meant(label):
             yield Finding("label.misspelt", "warning", name, f"label {quoted(label)} is not known: is {meant} meant?")
     for key in labels:
         yield from _of_label(name, key, labels, sites)
@@ -65,7 +81,7 @@ def of_labels(container: Container, exposed: Sequence[int]) -> Iterator[Finding]
     try:
         declaration.check({**labels, "role": role_of(container)})
     except declaration.DeclarationError as error:
-        yield Finding("label.invalid", "error", name, f"label {PREFIX}{str(error).removeprefix('tag ')}")
+        yield Closure("label.invalid", "error", name, f"label {PREFIX}{str(error).removeprefix('tag ')}")
     if takes_exposed_port(container) and len(exposed) != 1:
         ports = f"the ports {', '.join(map(str, exposed))}" if exposed else "no port"
         reason = f"its image exposes {ports}, so it gets the default port of its service: add the label {PREFIX}port"
@@ -83,18 +99,13 @@ def _of_label(container: str, key: str, labels: Mapping[str, str], sites: Collec
         yield Finding("label.unused", "warning", container, reason)
     elif is_known:
         return
-    elif protection := protection_named(meaning):
+    elif (protection := protection_in_label(meaning)) and is_on(labels[key]):
+        needed = "a password or a login" if protection == LOGIN_WORD else f"that {protection}"
         reason = (
-            f"label {label} protects nothing: unless its service has {protection}, the balancers send the container no "
-            f"requests. Use {PREFIX}allow, or name a set of their settings in {PREFIX}rules"
+            f"label {label} protects nothing, and the whole cluster can read it. Unless its service has {needed}, the "
+            f"container gets no requests: {right_label(protection, key.removesuffix(meaning))}"
         )
-        yield Finding("label.unused", "warning", container, reason)
-    elif suggests_login(meaning):
-        reason = (
-            f"label {label} protects nothing, and the whole cluster can read it: for a password or a login, name a set "
-            f"of the balancers' settings in {PREFIX}rules. A site that asks for one and has none answers 503"
-        )
-        yield Finding("label.unused", "warning", container, reason)
+        yield Closure("label.unused", "warning", container, reason)
     elif _meant(PREFIX + key):
         return
     elif site and (close := get_close_matches(rest.lower(), set(OF_SITE) - {rest}, n=1, cutoff=SIMILAR)):

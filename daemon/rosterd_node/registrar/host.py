@@ -17,13 +17,14 @@ from rosterd_node.hosts import agent_client, listing
 from rosterd_node.hosts.inventory import Run
 from rosterd_node.json_log import log
 from rosterd_node.registrar import findings
+from rosterd_node.registrar.admission import listable_tags, why_unreachable
 from rosterd_node.registrar.bridges import veth_of
 from rosterd_node.registrar.containers import containers_in
 from rosterd_node.registrar.engine import Engine
 from rosterd_node.registrar.findings import Finding
-from rosterd_node.registrar.intent import Intent
-from rosterd_node.registrar.labels import PREFIX, LabelError, labels_of, tags_of
-from rosterd_node.tags import PORT_SOURCE, UNHEALTHY
+from rosterd_node.registrar.intent import Intent, stopped_roles
+from rosterd_node.registrar.labels import LabelError, labels_of
+from rosterd_node.tags import UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -32,6 +33,11 @@ if TYPE_CHECKING:
 
 AGENT_RETRY_S = 0.1
 AGENT_STARTS_WITHIN_S = 10.0
+
+NO_ROOM = (
+    f"a host has room for {listing.MAX_CONTAINERS} containers, {len(listing.PORTS)} ports and "
+    f"{listing.MAX_BYTES_OF_TAGS // 1024} KiB of labels: remove some"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +56,7 @@ class HostRegistrar:
         self._api, self._engine = api, Engine(api)
         self._seen: dict[object, _Seen] = {}
         self._listed: Collection[str] = ()
+        self._refused: Collection[str] = ()
         self._intent = Intent()
         self._agent_seen_at = time.monotonic()
 
@@ -74,7 +81,7 @@ class HostRegistrar:
                 runs[container.id] = container, self._with_state(seen.run, container)
             if seen.is_final:
                 self._seen[key] = seen
-        found += self._report([run for _, run in runs.values()], containers)
+        found += self._report([run for _, run in runs.values()], containers, _refusals(found))
         for container, run in runs.values():
             found += findings.of_health(container, is_member=run.name in self._listed)
         found += findings.of_projects(container for container, _ in runs.values())
@@ -82,12 +89,17 @@ class HostRegistrar:
 
     def _with_state(self, run: Run, container: Container) -> Run:
         is_stopping, is_unhealthy = self._engine.is_stopping(container.id), container.health == UNHEALTHY
-        return replace(run, is_fit=container.is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
+        tags = run.tags | {"node": container.name}  # it may have been renamed
+        return replace(run, tags=tags, is_fit=container.is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
 
-    def _report(self, runs: Sequence[Run], containers: Collection[Container]) -> Iterator[Finding]:
+    def _report(
+        self, runs: Sequence[Run], containers: Collection[Container], refusals: Sequence[listing.Problem]
+    ) -> Iterator[Finding]:
         roles = self._intent.roles(containers, self._engine.stopped)
+        running = {one.id: one.has_network for one in containers}
+        problems = [*refusals, *(listing.Problem(NO_ROOM, run.tags["node"]) for run in runs if run.id in self._refused)]
         try:
-            status = agent_client.report(runs, {one.id: one.has_network for one in containers}, roles)
+            status = agent_client.report(runs, running, roles, problems, stopped_roles(containers, roles))
         except OSError as error:
             if time.monotonic() > self._agent_seen_at + AGENT_STARTS_WITHIN_S:
                 reason = f"no change reaches the balancers ({error}): see `docker logs rosterd-agent`"
@@ -98,10 +110,10 @@ class HostRegistrar:
             return
         for run in runs:
             if run.id in status.refused:
-                reason = f"a host has room for {listing.MAX_CONTAINERS} containers and {len(listing.PORTS)} ports"
-                yield Finding("container.rejected", "error", run.tags["node"], f"{reason}: remove some")
+                yield Finding("container.rejected", "error", run.tags["node"], NO_ROOM)
             elif run.name in status.listed and run.name not in self._listed:
                 log("container.listed", container=run.tags["node"], address=run.address, tags=run.tags)
+        self._refused = set(status.refused)
         self._listed, self._agent_seen_at = set(status.listed), time.monotonic()
 
     # --- a container that is new --------------------------------------------------------------------------------
@@ -118,7 +130,7 @@ class HostRegistrar:
         except NotFound:
             run = None
         except _UnreachableError:
-            reason = "it has no IPv4 address on a bridge network of this host: give it one, such as Compose's default"
+            reason = why_unreachable(container.network_mode)
             run, found = None, [*found, Finding("container.unreachable", "error", container.name, reason)]
         return _Seen(run, found, is_final=run is not None)
 
@@ -129,7 +141,7 @@ class HostRegistrar:
             self._intent.note_self_removing(container)
         started_at = before["State"]["StartedAt"]
         suffix = hashlib.sha256(f"{container.id} {started_at}".encode()).hexdigest()[:6]
-        tags = _listable_tags(replace(container, mark=f"{suffix}/{container.id[:12]}"), exposed)
+        tags = listable_tags(replace(container, mark=f"{suffix}/{container.id[:12]}"), exposed)
         address, veth = self._interface(before["NetworkSettings"]["Networks"] or {})
         # The interface is this container's only if no other one can have taken its address meanwhile.
         after = self._api.inspect_container(container.id)
@@ -163,21 +175,14 @@ def main() -> int:
     return registrar.run()
 
 
+def _refusals(found: Sequence[Finding]) -> list[listing.Problem]:
+    """Return why containers are not listed. The balancers judge the listed ones themselves."""
+    events = ("container.rejected", "container.unreachable")
+    return [listing.Problem(each.reason, each.container) for each in found if each.event in events]
+
+
 class _UnreachableError(Exception):
     """The host cannot forward to a container."""
-
-
-def _listable_tags(container: Container, exposed: Sequence[int]) -> dict[str, str]:
-    """Return a container's tags. They need a port, since the host does not know the balancers' settings."""
-    tags = tags_of(container, exposed)
-    if "port" not in tags:
-        if len(exposed) != 1:
-            ports = f"the ports {', '.join(map(str, exposed))}" if exposed else "no port"
-            raise LabelError(f"its image exposes {ports}: add the label {PREFIX}port")
-        tags |= {"port": str(exposed[0]), PORT_SOURCE: "image"}
-    if problem := listing.problem_of(tags, room=listing.TAGS_OF_AGENT):
-        raise LabelError(f"it {problem}: change its labels")
-    return tags
 
 
 if __name__ == "__main__":

@@ -35,3 +35,8 @@ class Intent:
         }
         meant = {role_of(each) for each in labelled if each.id not in stopped}
         return sorted(meant | self._self_removing.keys())
+
+
+def stopped_roles(containers: Collection[Container], meant: Collection[str]) -> list[str]:
+    """Return the roles that are not meant to run, but could be started again."""
+    return sorted({role_of(each) for each in containers if labels_of(each)}.difference(meant))

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from typing import TYPE_CHECKING
 
 from rosterd_node import declaration
 from rosterd_node.sites import further_sites, split_tag
+from rosterd_node.tag_names import is_on, meant, protection_in_label, right_label
 from rosterd_node.tags import (
     CONTAINER,
     HEALTH,
     KEY,
     KEY_RULE,
+    MISSPELT,
     NAME,
     PORT_SOURCE,
     REGISTRAR,
@@ -58,7 +61,7 @@ def takes_exposed_port(container: Container) -> bool:
     return bool(labels) and "port" not in labels and ("role" not in labels or declaration.declares(labels))
 
 
-def tags_of(container: Container, exposed: Sequence[int] = ()) -> dict[str, str]:
+def tags_from_labels(container: Container, exposed: Sequence[int]) -> dict[str, str]:
     """Return the tags of a container's member; none if it is not meant to be one.
 
     A declaration that is not valid is passed on: each balancer decides about it, and `rosterd explain` has the reason.
@@ -77,7 +80,15 @@ def tags_of(container: Container, exposed: Sequence[int] = ()) -> dict[str, str]
         raise LabelError(f"the default role {quoted(role)} is too long, or no name: set one, as in {PREFIX}role=shop")
     if takes_exposed_port(container) and len(exposed) == 1:
         tags |= {"port": str(exposed[0]), PORT_SOURCE: "image"}
-    tags = declaration.with_protected_mark(tags | {"role": role, "node": container.name, REGISTRAR: container.mark})
+    for label, protection in misprefixed_protections(container).items():
+        tags[MISSPELT + protection] = re.sub(r"[^\w.:/-]", "_", label, flags=re.ASCII)[:64]
+    return declaration.with_protected_mark(tags | {"role": role, "node": container.name, REGISTRAR: container.mark})
+
+
+def tags_of(container: Container, exposed: Sequence[int] = ()) -> dict[str, str]:
+    """Return the tags of a container's sidecar, which must fit into Serf's gossip. Raises LabelError."""
+    if not (tags := tags_from_labels(container, exposed)):
+        return {}
     later = {HEALTH: UNHEALTHY} if container.health else {}
     with contextlib.suppress(TagError):
         with_id = tags | {CONTAINER: container.id[:12]}
@@ -88,6 +99,25 @@ def tags_of(container: Container, exposed: Sequence[int] = ()) -> dict[str, str]
     except TagError as error:
         raise LabelError(f"labels '{PREFIX}*': {error}") from None
     return tags
+
+
+def misprefixed_protections(container: Container) -> dict[str, str]:
+    """Return the labels such as `rostred.allow`, `ROSTERD_RULES` or `com.rosterd.allow`, each with its protection."""
+    found = {}
+    for label, value in sorted(container.labels.items()):
+        key = "" if label.startswith(PREFIX) else _after_near_prefix(label)
+        is_also_right = container.labels.get(PREFIX + key) == value
+        if (protection := protection_in_label(key)) and (not value or is_on(value)) and not is_also_right:
+            found[label] = protection
+    return found
+
+
+def _after_near_prefix(label: str) -> str:
+    name = re.sub(r"^\W*((com|org|io|net|dev|x)[.-])?", "", label.lower())
+    prefix, _, key = re.sub(r"[\W_]+", ".", name).partition(".")
+    if meant(prefix, [PREFIX]):
+        return key
+    return name.removeprefix(PREFIX[:-1]) if name.startswith(PREFIX[:-1]) else ""
 
 
 def empty_labels(container: Container) -> list[str]:
@@ -127,4 +157,7 @@ def _value(key: str, value: str, sites: Collection[str]) -> str:
         remedy = f"use {VALUE_RULE}"
     else:
         return valid
+    if meaning not in declaration.TAGS and (protection := protection_in_label(re.split(r"[\s:]", meaning)[0])):
+        # The value may be a password, and the status shows this text.
+        raise LabelError(f"label {quoted(PREFIX + key)} protects nothing: {right_label(protection)}")
     raise LabelError(f"label {quoted(PREFIX + key)} with the value {quoted(value)}: {remedy}")

@@ -115,7 +115,7 @@ def test_full_host_refuses_the_newest_containers() -> None:
         {"a": {"port": "61000", "role": " balancer"}},
         {"a": {"port": "61000", "note": "\ud800"}},
         {"a\n": {"port": "61000"}},
-        {"a": {"port": "61000", "note": "x" * 513}},
+        {"a": {"port": "61000", "note": "x" * 8193}},
         {"a": {"port": "61000", **{f"tag{number}": "" for number in range(64)}}},
         {f"a{number}": {"port": "61000"} for number in range(MAX_CONTAINERS + 1)},
     ],
