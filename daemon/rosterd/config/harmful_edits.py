@@ -16,6 +16,7 @@ from rosterd.services.blocks import ANY_HOST, DeclaredService
 from rosterd.services.keys import listed
 from rosterd.services.routes import DEFAULT, Route, Router, enclosing_hosts
 from rosterd.settings import ServiceSettings, Settings
+from rosterd_node.hosts.listing import TARGET
 from rosterd_node.sites import tags_in
 from rosterd_node.tags import PORT_SOURCE
 
@@ -39,7 +40,7 @@ def harm_to_services(applied: Ports, edited: ConfigRevision, table: Table) -> st
     sites = _served_sites(applied, table)
     if sites and (harm := _lost_sites(sites, edited.settings) or _taken_sites(sites, applied, edited.settings)):
         return harm
-    return moved_servers(applied, edited.ports, table.members())
+    return _mixed_up_ports(sites, applied, edited.settings) or moved_servers(applied, edited.ports, table.members())
 
 
 def _served_sites(applied: Ports, table: Table) -> _Sites:
@@ -68,7 +69,7 @@ def _lost_set(applied: ConfigRevision, edited: ConfigRevision, table: Table) -> 
     if not (removed := applied.rulebook.sets.keys() - edited.rulebook.sets.keys()):
         return ""
     for site, members in _served_sites(applied.ports, table):
-        asked = {name for each in members for name in listed(tags_in(each.tags, site.name).get("rules", ""))}
+        asked = {name for each in members for name in listed(tags_in(each.tags, site.declared_as).get("rules", ""))}
         if lost := sorted(asked & removed):
             return (
                 f"rules: without [rules.{lost[0]}], {site.name} would respond with 503, since its members name that "
@@ -94,7 +95,7 @@ def _lost_sites(sites: _Sites, new: Settings) -> str:
 
 def _taker_of(site: DeclaredService, new: Settings) -> ServiceSettings | None:
     """Return the configured service after which the members of a site can no longer declare it."""
-    names = {site.name, site.match["role"]}
+    names = {site.name, site.declared_as, site.match["role"]}
     return next((each for each in new.services if not names.isdisjoint((each.name, each.match.get("role")))), None)
 
 
@@ -117,6 +118,48 @@ def _taken_sites(sites: _Sites, applied: Ports, new: Settings) -> str:
             elif moved := _moved(site, heir, serving, applied, ports):
                 return moved
     return ""
+
+
+def _mixed_up_ports(sites: _Sites, applied: Ports, new: Settings) -> str:
+    """A configured service takes the tag `port` of each member that it matches, by whichever tag."""
+    staying = [(site, members) for site, members in sites if not _is_taken_over(site, new)]
+    if not staying:
+        return ""
+    ports = Ports((*new.services, *(site for site, _ in staying)))
+    for site, members in staying:
+        for member in members:
+            before = {(each.name, each.port) for each in applied.matching.services_of(member.tags)}
+            for service in ports.matching.services_of(member.tags):
+                if (service.name, service.port) in before:
+                    continue
+                was, now = applied.port_of(member, site), ports.port_of(member, site)
+                if was != now:
+                    return (
+                        f"services: {service.name} would move {site.name}/{member.node} from port {was} to {now}: "
+                        f"{_labels_for(service)}; or give the member the tags port.{site.name}={was} and "
+                        f"port.{service.name}={service.port}"
+                    )
+                if reached := _other_port(member, service, ports):
+                    return (
+                        f"services: {service.name} would reach {member.node} at port {reached}, which is that of "
+                        f"{site.name}: {_labels_for(service)}; or add rosterd.port.{service.name}={service.port}"
+                    )
+    return ""
+
+
+def _is_taken_over(site: DeclaredService, new: Settings) -> bool:
+    hosts = {host.lower() for each in new.services for host in each.hosts}
+    return _taker_of(site, new) is not None or all(route.host in hosts for route in site.routes)
+
+
+def _other_port(member: Member, service: ServiceSettings, ports: Ports) -> str:
+    """Return the application's port if the tag `port` would replace the one that the service names."""
+    if "port" not in service.model_fields_set or f"port.{service.name}" in member.tags:
+        return ""
+    reached = str(ports.port_of(member, service))
+    if member.is_listed:
+        reached = member.tags.get(TARGET, "").rpartition(":")[2]
+    return "" if reached == str(service.port) else reached
 
 
 def _is_given_up(route: Route, new: Settings) -> bool:

@@ -80,3 +80,18 @@ def test_set_stays_while_a_site_names_it():
     before = {"declared": [ANY], "rules": {"office": {"compress": True}}}
     assert "rules.office" in harm(before, {"declared": [ANY]}, record("a", **SHOP_TAGS, rules="office"))
     assert not harm(before, {"declared": [ANY]}, SHOP)
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_second_port_is_not_mixed_up_whichever_tag_matches(is_listed):
+    def harm_with(service, **tags):
+        member = record("a", **SHOP_TAGS, console="yes", **tags)
+        if is_listed:
+            of_host = {b"port": b"61000", b"registrar.host": b"web1", b"registrar.target": b"172.18.0.2:80"}
+            member = member._replace(port=0, tags=member.tags | of_host)
+        return harm({"declared": [ANY]}, {"declared": [ANY], "services": [service]}, member)
+
+    console = ADMIN | {"match": {"console": "yes"}}
+    assert "rosterd.admin.port=9000" in harm_with(console)
+    assert not harm_with(console, **{"port.shop": "80", "port.admin": "9000"})
+    assert not harm_with(console | {"hosts": ["shop.test"]})
