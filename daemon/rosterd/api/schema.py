@@ -796,6 +796,10 @@ class Service(Traffic):
     """Whether the settings have it, or members declare it with their tags."""
     forgotten_in_s: Annotated[float | None, VOLATILE]
     """Seconds until a declared service without members is removed; otherwise null."""
+    images: list[str]
+    """The images of its containers on Docker hosts."""
+    releases: list[str]
+    """The releases of these containers, if `rosterctl` has deployed them."""
     removed: bool
     """Whether it has no members because its containers on Docker hosts were stopped or removed on request."""
     routing: Routing | None

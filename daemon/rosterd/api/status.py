@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Literal, cast
 
 from rosterd.api import schema
@@ -30,6 +31,7 @@ from rosterd.model import (
     AdminState,
     Backend,
     LineChange,
+    Member,
     Nothing,
     Plan,
     Reason,
@@ -53,6 +55,7 @@ from rosterd.services.claims import REMEMBER_S
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Effective, Weights
+from rosterd_node.hosts.listing import IMAGE, MAX_CONTAINERS, RELEASE
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
 """Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""
@@ -214,6 +217,8 @@ def _service(
         "name": service,
         "source": settings.source if settings else "settings",
         "forgotten_in_s": _forgotten_in_s(report, service),
+        "images": _tag_values(report, service, IMAGE),
+        "releases": _tag_values(report, service, RELEASE),
         "removed": service in known.removed,
         "routing": _routing(report, settings, is_default=settings is known.default) if settings else None,
         "serving": serving,
@@ -235,6 +240,16 @@ def _service(
         "template_servers": _template_servers(report, reading, service, known.template_servers.get(service, ())),
         **_traffic(reading.of_service(service)),
     }
+
+
+def _tag_values(report: Report, service: str, tag: str) -> list[str]:
+    """Only the first servers count, so that a response does not visit thousands of machines."""
+    values = set()
+    for name in islice(report.decided.lines.get(service, ()), MAX_CONTAINERS):
+        entry = report.table.entries.get(name)
+        if entry and isinstance(entry.subject, Member) and tag in entry.subject.tags:
+            values.add(entry.subject.tags[tag])
+    return sorted(values)
 
 
 def _missing_auth_server(settings: ServiceSettings | None, known: _Known) -> str | None:

@@ -90,6 +90,8 @@ class TestStatus:
                     "name": "nodes",
                     "source": "settings",
                     "forgotten_in_s": None,
+                    "images": [],
+                    "releases": [],
                     "removed": False,
                     "rollback": None,
                     "maintenance": False,
