@@ -142,3 +142,18 @@ def test_owner_outlives_a_reboot_and_a_new_balancer_disagrees_visibly(tmp_path):
         rival.agent.command("tags", "-set", f"hosts={BLOG}")
         wait_site(two, SHOP, shop)
         one.until(lambda: one.daemon.get("/v1/balancers").get("agree"), "the balancers to agree")
+
+
+def test_name_reaches_only_the_containers_that_declare_it_and_can_serve_it(balancer):
+    balancer.add_web(role="job", hosts=SHOP, port="1")
+    balancer.daemon.wait_event("service.declared")
+    live = balancer.add_web(role="shop", hosts=SHOP, registrar="one/1")
+    wait_site(balancer, SHOP, live)
+    other = balancer.add_web(role="shop", hosts=BLOG, registrar="two/1")
+    wait_site(balancer, BLOG, other)
+    wait_site(balancer, SHOP, live)
+    balancer.restart_daemon()
+    balancer.wait_converged()
+    assert {each["name"] for each in balancer.daemon.status()["services"]} == {"nodes", "shop", "shop-on-two"}
+    assert balancer.daemon.command("plan").returncode == 0
+    assert_replays(balancer)

@@ -119,7 +119,7 @@ def _refused_sites(report: Report, entry: Entry | None) -> dict[str, str]:
         return {}
     table = report.service_table
     own = {service_of(entry.subject.tags, site) for site in ("", *further)}
-    made = {name for name in own if name in table.by_name and table.by_name[name].source == "declared"}
+    made = {each.name for each in table.services if each.source == "declared" and each.declared_as in own}
     errors = (each for each in table.errors if made and entry.name in each.members)
     return {each.service: each.text for each in errors if each.service not in made}
 

@@ -7,6 +7,7 @@ Gossip says which hosts exist, and each host's list says which containers it run
 - It has no gossip endpoint: its gossip port is 0, which Serf gives to no member.
 - It has left once a newer list lacks it. While its host is not alive it has failed, and its health check decides.
 - One that has left has the tag `REMOVED` while its host is alive, and means no container of its role to run.
+  It has the tag `DELETED` too if no such container exists any more, as one does during a restart.
 - A lost list is not an empty list: the last one counts until another arrives.
 """
 
@@ -23,12 +24,14 @@ from rosterd.model.member import HostProblem
 from rosterd_node.endpoints import port_of
 from rosterd_node.hosts import listing
 from rosterd_node.hosts.listing import Listing, Problem
+from rosterd_node.tags import REGISTRAR
 
 MAX_HOSTS: Final = 256
 MAX_DEPARTED: Final = 50
 """A list remembers so many departed containers, besides those of its last change."""
 
 REMOVED: Final = "registrar.removed"
+DELETED: Final = "registrar.deleted"
 
 _HOST: Final = listing.HOST.encode()
 _LIST_PORT: Final = listing.LIST_PORT.encode()
@@ -61,6 +64,8 @@ class HostList:
     is_alone: bool = False
     """It knows of no other host or balancer to join."""
     problems: tuple[Problem, ...] = ()
+    stopped: frozenset[str] | None = None
+    """The other roles that still have containers there; None if that is not known."""
 
     def after(self, running: Listing, roles: frozenset[str] | None = None, *, is_alone: bool = False) -> HostList:
         just_now = {name: tags for name, tags in self.running.items() if name not in running}
@@ -98,10 +103,13 @@ def records_of(host: Host, containers: HostList) -> tuple[MemberRecord, ...]:
 def _departed(host: Host, containers: HostList) -> Listing:
     if not host.is_alive or containers.roles is None:
         return containers.departed
-    return {
-        run: tags if tags.get("role") in containers.roles else {**tags, REMOVED: "true"}
-        for run, tags in containers.departed.items()
-    }
+    marked = {run: dict(tags) for run, tags in containers.departed.items()}
+    for tags in marked.values():
+        if tags.get("role") not in containers.roles:
+            tags[REMOVED] = "true"
+            if containers.stopped is not None and tags.get("role") not in containers.stopped:
+                tags[DELETED] = "true"
+    return marked
 
 
 def _records(host: Host, containers: Listing, status: bytes) -> Iterator[MemberRecord]:
@@ -136,6 +144,17 @@ def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterato
         if host.is_alive and host.key in lists:
             for problem in lists[host.key].problems:
                 yield HostProblem(host.name, problem.text, problem.container)
+
+
+def place_of(member: Member) -> str:
+    """Return HOST/PROJECT/SERVICE for a container, as far as that is known. All machines share the empty place."""
+    if member.is_listed:
+        return f"{member.tags[listing.HOST]}/{member.tags.get(listing.COMPOSE, '')}"
+    return member.tags.get(REGISTRAR, "").partition("/")[0]
+
+
+def project_of(place: str) -> str:
+    return place.partition("/")[2].partition("/")[0]
 
 
 def is_meant(wanted: str, name: str, node: str) -> bool:

@@ -40,9 +40,10 @@ class Ports:
 
     def port_of(self, member: Member, service: ServiceSettings) -> int:
         """Return the port of the member's server in a service that it matches."""
-        own = member.service_tags.get(service.name)
-        if own is not None and own.port is not None:
-            return own.port
+        for name in (service.name, service.declared_as) if member.service_tags else ():
+            own = member.service_tags.get(name)
+            if own is not None and own.port is not None:
+                return own.port
         if member.port is None or self.owner_of_plain(member, service) is not None:
             return service.port
         return member.port
@@ -167,6 +168,8 @@ def _candidate(
             return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
         case _ if line is None or holding.has_never_passed(entry):
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
+        case _, Member() as member if service.turns_away(member.tags):
+            return None
         case _ if holding.may_be_reused(entry):
             return None
         case Status.ALIVE, Quarantined():

@@ -7,7 +7,7 @@ rejected. A candidate sees the same claims under its own settings, but only the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Literal
@@ -17,20 +17,27 @@ import structlog
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
+from rosterd.members.hosts import DELETED
 from rosterd.members.table import EMPTY, Table
+from rosterd.model import AdminState, Member, Server, ServerKey
 from rosterd.policy import ServersByBackend
+from rosterd.policy.candidates import Ports
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.heir_checks import Heir
 from rosterd.reconcile.watches.canary_watch import CanaryWatch
 from rosterd.releases.canary import withholding
 from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
 from rosterd.services.declarers import Declarers, Demand
+from rosterd.services.handovers import Handover, handed_over, possible_handovers, with_history
 from rosterd.services.keys import tag_keys, word_of
 from rosterd.services.liveness import only_connecting
+from rosterd.services.parts import divide, parts_of
 from rosterd.services.permits import Permits
-from rosterd.services.removals import without_futile_waits
+from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceError, ServiceTable, Source
 from rosterd.services.unused_tags import TagCheck, UnusedTags, warnings_by_tag
+from rosterd.settings.schema import effective_service
 from rosterd.system.event_loop import LongSteps
 
 log = structlog.get_logger(__name__)
@@ -81,8 +88,8 @@ def declared_once(revision: ConfigRevision, members: Table, served: ServersByBac
     known, sources = _Settled.of(revision), []
     if known.permits is not None:
         declarers = Declarers()
-        declarers.follow(members, served, claims)
-        settlement = settle(claims, declarers.demands, known.permits, 0.0)
+        declarers.follow(members, served, claims, parts_of(claims))
+        settlement = settle(*divide(claims, declarers.demands, known.permits), known.permits, 0.0)
         sources.append(settlement.source(known.permits, declarers))
         claims = settlement.claims
     table = _without_unprotected(ServiceTable.of(revision.settings.services, *sources), known.tags, members, served)
@@ -136,6 +143,28 @@ class Catalog:
         log.info("service.forgotten", service=name, routes=list(map(str, claim.routes)))
         return "forgotten"
 
+    def note_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
+        self.claims = with_history(self.claims, served, answering)
+
+    def heirs(self, members: Table, closed: Container[str]) -> dict[Handover, Heir]:
+        """Return the handovers that the last update allows, each with what has to pass a health check first."""
+        known = self._settled[0]
+        if known.permits is None or not known.settlement.bids or known.settlement.claims is not self.claims:
+            return {}
+        heirs = {}
+        for handover in possible_handovers(known.settlement, removed_services(members, self.claims, DELETED), closed):
+            bid = handover.bid
+            service = known.permits.service(bid.offer.role, bid.request)
+            if isinstance(service, ServiceSettings):
+                subjects = (members.entries[name].subject for name in self._declarers.members_with(bid.offer))
+                servers = [_server_of(each, service) for each in subjects if isinstance(each, Member)]
+                heirs[handover] = Heir(effective_service(service, known.revision.settings.proxy), servers)
+        return heirs
+
+    def hand_over(self, handover: Handover) -> None:
+        self.claims = handed_over(self.claims, handover.bid)
+        log.info("service.succeeded", service=handover.bid.owner, by=handover.bid.service, reason=handover.reason)
+
     def _revisions(self, members: Table, served: ServersByBackend, now: float) -> list[ConfigRevision]:
         """Return the last good revision and the candidate, each with its present services."""
         self._settled = [
@@ -143,7 +172,7 @@ class Catalog:
             for each in filter(None, (self._rollout.last_good, self._rollout.candidate))
         ]
         if any(each.permits for each in self._settled):
-            self._declarers.follow(members, served, self.claims)
+            self._declarers.follow(members, served, self.claims, parts_of(self.claims))
         for each in self._settled:
             configured = each.revision.settings.services
             table = ServiceTable.of(configured, *self._declared(each, now))
@@ -161,7 +190,7 @@ class Catalog:
         claims, demands = self.claims, self._declarers.demands
         is_due = known.expires_at is not None and now >= known.expires_at
         if is_due or known.claims is not claims or known.demands is not demands:
-            known.settlement = settle(claims, demands, known.permits, now, known.settlement)
+            known.settlement = settle(*divide(claims, demands, known.permits), known.permits, now, known.settlement)
             known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
         yield known.settlement.source(known.permits, self._declarers)
 
@@ -202,6 +231,10 @@ class Catalog:
             effect = "after a restart, a route that two roles declare goes to the first by name"
             log.warning("claims.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
         self._file_error = str(error)
+
+
+def _server_of(member: Member, service: ServiceSettings) -> Server:
+    return Server(member.name, 0, member.address, Ports([service]).port_of(member, service), 1, AdminState.READY)
 
 
 def _keys(claim: StoredClaim) -> dict[str, object]:

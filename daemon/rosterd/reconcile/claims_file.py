@@ -1,7 +1,8 @@
 """The claims of declared services in the state directory, so that each route keeps its owner over a restart.
 
 0.3.0 reads `services` alone. It knows no protections of members, and would go on serving the servers that HAProxy runs
-in a remembered service. So a protected service is stored beside these, where a rollback does not find it.
+in a remembered service. So a protected service is stored beside these, where a rollback does not find it. So are the
+parts of a role, whose routes 0.4.0 would keep from their own containers.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from rosterd.services.blocks import Redirects
-from rosterd.services.claims import Claims, StoredClaim
+from rosterd.services.claims import Claims, History, StoredClaim
 from rosterd.services.permits import options_of
 from rosterd.services.protections import Protection
 from rosterd.services.routes import Route
@@ -24,6 +25,7 @@ from rosterd_node.tags import plain_name
 NAME: Final = "declared-services.json"
 
 _PROTECTED: Final = "protected_services"
+_PARTS: Final = "parts"
 
 
 class ClaimsFile:
@@ -41,12 +43,13 @@ class ClaimsFile:
         hidden = {name for role, claim in claims.items() if claim.protection for name in (role, claim.site_of)}
         fields: dict[str, dict[str, object]] = {"services": {}}
         for role, claim in sorted(claims.items()):
-            fields.setdefault(_PROTECTED if role in hidden else "services", {})[role] = _row(claim, now)
+            section = _PROTECTED if role in hidden else "services"
+            fields.setdefault(_PARTS if claim.part_of else section, {})[role] = _row(claim, now)
         self._stored(now).write(fields)
 
     def _stored(self, now: float) -> StoredJson[Claims]:
         def claims_in(found: Any) -> Claims:  # noqa: ANN401  any JSON value
-            rows = {**found["services"], **found.get(_PROTECTED, {})}
+            rows = {**found["services"], **found.get(_PROTECTED, {}), **found.get(_PARTS, {})}
             return {role: _claim(role, row, now) for role, row in rows.items()}
 
         return StoredJson(self.path, claims_in)
@@ -60,6 +63,9 @@ def _row(claim: StoredClaim, now: float) -> dict[str, object]:
         "site_of": claim.site_of,
         "rules": claim.protection.rules,
         "allow": claim.protection.allow,
+        "history": None if claim.history is History.SERVED else claim.history.value,
+        "part_of": claim.part_of,
+        "places": sorted(claim.places),
     }
     row = {"routes": [f"{host}{path}" for host, path in claim.routes], **dict(claim.options), "vacant_since": since}
     return row | {key: value for key, value in optional.items() if value}
@@ -81,6 +87,9 @@ def _claim(role: str, row: Any, now: float) -> StoredClaim:  # noqa: ANN401  any
         Redirects(tuple(map(host_name, row.get("redirect_from", ()))), str(row.get("redirect_to", ""))),
         plain_name(row["site_of"]) if "site_of" in row else "",
         Protection(tuple(map(plain_name, row.get("rules", ()))), tuple(map(str, row.get("allow", ())))),
+        History(row.get("history", History.SERVED)),
+        plain_name(row["part_of"]) if "part_of" in row else "",
+        frozenset(map(str, row.get("places", ()))),
     )
 
 

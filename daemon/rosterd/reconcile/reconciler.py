@@ -29,7 +29,8 @@ from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.members.table import Table, balancers_of
-from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime
+from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server
+from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.socket import HAProxySocket
@@ -39,6 +40,7 @@ from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.deployer import ConfigDeployer
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
+from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
 from rosterd.reconcile.observer import MIN_SERVERS, AgentListener, Observer, PollSchedule
 from rosterd.reconcile.overdue_checks import OverdueChecks
@@ -147,6 +149,7 @@ class Reconciler:
         self.deploys = Deploys(rollout.last_good_or_candidate.settings.proxy.state_dir, self.feed, self.errors, around)
         self.watches = ReleaseWatches(self.feed, self.report, self.planner.running_map, partial(self.wake, "operator"))
         self.catalog = Catalog(rollout, deps.claims_file, self.canaries, deps.steps, clock())
+        self.heirs = HeirChecks(deps.own_check, self._may_reach, partial(self.wake, "poll"))
         self.decider = Decider(
             agent=agent,
             membership=membership,
@@ -287,8 +290,7 @@ class Reconciler:
         if self.decider.outcome is None:
             self.decider.inherit_check_intervals(self.deployer.config_on_disk())
         self._journal.members_changed(await self.decider.take_members(now))
-        self.catalog.unauthorized = self.unauthorized.services
-        if await self.catalog.update(self.membership.table, self.decider.served, now):
+        if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
         self._steer(now)
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
@@ -300,6 +302,23 @@ class Reconciler:
                 self.wake("rejection")  # the last good revision takes over at once
             self.deployer.on_template_error(revision, error)
             return None
+
+    async def _update_services(self, now: float) -> bool:
+        """Return whether the services have changed."""
+        catalog, members, served = self.catalog, self.membership.table, self.decider.served
+        catalog.unauthorized = self.unauthorized.services
+        catalog.note_health(served, self.haproxy.answering)
+        has_changed = await catalog.update(members, served, now)
+        while handover := self.heirs.first_passed(catalog.heirs(members, self.decider.in_maintenance)):
+            catalog.hand_over(handover)
+            has_changed |= await catalog.update(members, served, now)
+        return has_changed
+
+    def _may_reach(self, server: Server) -> bool:
+        if (outcome := self.decider.outcome) is None:
+            return False
+        limits = self.rollout.last_good_or_candidate.settings.policy
+        return AddressRules.of("", outcome.view, limits, self.membership.table).check(server) is None
 
     def _steer(self, now: float) -> None:
         """Take what deploys and watches ask for. A deploy depends on the health of servers, so that is polled often."""
@@ -529,6 +548,7 @@ class Reconciler:
         finally:
             stopped.cancel()
             self.overdue.close()
+            self.heirs.close()
             await self.deployer.close()
 
     async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:

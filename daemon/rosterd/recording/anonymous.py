@@ -33,14 +33,16 @@ from rosterd.members.validation import (
 )
 from rosterd.model import Address, AdminState
 from rosterd.recording.frames import Frame, Json
+from rosterd.services.blocks import DivisibleService
 from rosterd.services.keys import PUBLIC, marked
 from rosterd.services.servers import static_name
-from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.settings import PolicySettings
 from rosterd.values import STORED
 from rosterd_node.hosts.listing import HOST
+from rosterd_node.sites import names_in
 from rosterd_node.tags import HEALTH, NUMBER, is_unhealthy
 
-HARMLESS_OF_SERVICE: Final = marked(ServiceSettings, PUBLIC)
+HARMLESS_OF_SERVICE: Final = marked(DivisibleService, PUBLIC)
 
 _HARMLESS_OF_POLICY: Final = (bool, int, float)
 """Types of values: nearly every key of the policy decides."""
@@ -78,25 +80,26 @@ def anonymized(frames: Sequence[Frame], key: bytes) -> list[Frame]:
     return [anonymizer.frame(frame) for frame in frames]
 
 
-def _services_in(frame: Frame) -> list[ServiceSettings] | None:
+def _services_in(frame: Frame) -> list[DivisibleService] | None:
     found = frame["set"].get("settings", {}).get("services")
-    return found and [ServiceSettings.model_validate(each, context=STORED) for each in found]
+    return found and [DivisibleService.model_validate(each, context=STORED) for each in found]
 
 
 class _Anonymizer:
     """Replaces names and addresses; each section of a frame has a rule for its keys, and one for its values."""
 
-    def __init__(self, services: Sequence[ServiceSettings], key: bytes) -> None:
+    def __init__(self, services: Sequence[DivisibleService], key: bytes) -> None:
         self._key = key
         self._address: Callable[[str], str] = cache(lambda text: str(_moved(ip_address(text), key)))
         self._aliases: defaultdict[str, dict[str, str]] = defaultdict(dict)
         self._ids: dict[int, int] = {}
-        self._service_names = {each.name for each in services}
+        self._service_names = {name for each in services for name in (each.name, each.declared_as)}
+        self._strangers = {names for each in services for names in each.strangers}
         self._matched = {"role"}.union(*(each.match for each in services))
         self._patterns = sorted({pair for each in services for pair in each.tags.items()})
         static = sorted({static_name(server) for each in services for server in each.static_servers})
         self._static = {name: f"static-{number}:1" for number, name in enumerate(static, 1)}
-        self._current: Mapping[str, ServiceSettings] = {}
+        self._current: Mapping[str, DivisibleService] = {}
 
     def number_names(self) -> None:
         """Give each name that has occurred its alias."""
@@ -196,7 +199,7 @@ class _Anonymizer:
         numbers = {key: value for key, value in policy if key in given and isinstance(value, _HARMLESS_OF_POLICY)}
         return {"networks": networks, "own_ports": list(policy.own_ports), **numbers}
 
-    def _settings(self, service: ServiceSettings) -> Json:
+    def _settings(self, service: DivisibleService) -> Json:
         return {
             "name": self._service(service.name),
             "canary_of": service.canary_of and self._service(service.canary_of),
@@ -204,7 +207,18 @@ class _Anonymizer:
             "match": dict(self._tag(tag, value) for tag, value in service.match.items()),
             "tags": {self._template_tag(*pair): "value-[0-9]+" for pair in service.tags.items()},
             **service.model_dump(mode="json", include=set(HARMLESS_OF_SERVICE)),
+            **self._division(service),
         }
+
+    def _division(self, service: DivisibleService) -> Json:
+        if not service.strangers:
+            return {}
+        strangers = [names_in(self._names(each)) for each in service.strangers]
+        return {"part_of": service.part_of and self._service(service.part_of), "strangers": strangers}
+
+    def _names(self, names: str) -> dict[str, str]:
+        """Return one tag in place of all hosts and paths of a member."""
+        return {"hosts": self._alias("value", names)} if names else {}
 
     def _entry(self, row: Json) -> Json:
         kept = {key: row[key] for key in ("status", "since", "unfit_since")}
@@ -224,6 +238,8 @@ class _Anonymizer:
         raw = stripped_tags({tag.encode("latin-1"): value.encode("latin-1") for tag, value in recorded.items()})
         tags = {printable(tag): printable(value) for tag, value in with_implied_tags(raw).items()}
         kept = dict(self._tag(tag, value) for tag, value in tags.items() if tag in self._matched or self._kind(tag))
+        if self._strangers:
+            kept |= self._names(names_in(tags))
         if is_unhealthy(tags):
             kept[HEALTH] = tags[HEALTH]
         for tag, pattern in self._patterns:

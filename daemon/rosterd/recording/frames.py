@@ -21,6 +21,7 @@ from rosterd.model.memo import once_for_each
 from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBackend
 from rosterd.policy.inputs import EndpointUse
 from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.services.blocks import DivisibleService
 from rosterd.services.table import ServiceTable
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
 from rosterd.values import STORED
@@ -256,7 +257,7 @@ def inputs_of(state: State, now: float) -> Inputs:
         history=dict(_history(state.get("history", {}))),
         answered=dict(pairs("answered")) if facts["knows_answered"] else None,
     )
-    services = tuple(ServiceSettings.model_validate(service, context=STORED) for service in settings["services"])
+    services = tuple(DivisibleService.model_validate(service, context=STORED) for service in settings["services"])
     rules = TagRules.of(services)
     return Inputs(
         Table({name: _entry_of(name, row, rules) for name, row in state.get("members", {}).items()}),

@@ -144,9 +144,11 @@ class HostLists:
 
     def _take(self, host: Host, body: bytes) -> None:
         running, roles, is_alone = listing.decode(body), listing.roles_in(body), listing.is_from_lone_host(body)
-        before, problems = self._lists.get(host.key, HostList()), listing.problems_in(body)
-        if (running, roles, is_alone, problems) != (before.running, before.roles, before.is_alone, before.problems):
-            self._lists[host.key] = replace(before.after(running, roles, is_alone=is_alone), problems=problems)
+        before = self._lists.get(host.key, HostList())
+        after = before.after(running, roles, is_alone=is_alone)
+        after = replace(after, problems=listing.problems_in(body), stopped=listing.roles_in(body, "stopped"))
+        if replace(after, departed=before.departed) != before:
+            self._lists[host.key] = after
             self._lists_changed.set()
             self._pass_on()
 

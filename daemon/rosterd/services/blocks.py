@@ -19,7 +19,7 @@ from rosterd.services.keys import SINGULAR, marked, tag_keys
 from rosterd.services.routes import Route
 from rosterd.services.spec import OF_REQUEST, ServiceSettings, SourceName
 from rosterd.values import HostName, PositiveSeconds
-from rosterd_node.sites import match_of
+from rosterd_node.sites import match_of, names_in
 
 ANY_HOST: Final = "*"
 
@@ -47,7 +47,24 @@ class Redirects(NamedTuple):
 NO_REDIRECTS: Final = Redirects()
 
 
-class DeclaredService(ServiceSettings):
+class DivisibleService(ServiceSettings):
+    """A service that may share its role with others: see `parts`. `strangers` has `names_in` of their members."""
+
+    part_of: str = ""
+    strangers: tuple[str, ...] = ()
+
+    @property
+    def declared_as(self) -> str:
+        return self.part_of or self.name
+
+    def turns_away(self, tags: Mapping[str, str], /) -> bool:
+        return bool(self.strangers) and names_in(tags) in self.strangers
+
+    def matches(self, tags: Mapping[str, str]) -> bool:
+        return super().matches(tags) and not self.turns_away(tags)
+
+
+class DeclaredService(DivisibleService):
     """A service that members have declared. `block` is the number of its block.
 
     Its `routes` are the union of its members' routes, which is not always each of `hosts` with each of `paths`.
@@ -104,7 +121,7 @@ class Block(ServiceSettings):
         block._inherited = {**self._inherited, **values}  # noqa: SLF001
         return block
 
-    def service(
+    def service(  # noqa: PLR0913  the optional ones are keywords
         self,
         number: int,
         role: str,
@@ -113,10 +130,17 @@ class Block(ServiceSettings):
         *,
         redirects: Redirects = NO_REDIRECTS,
         site_of: str = "",
+        part_of: str = "",
+        strangers: frozenset[str] = frozenset(),
     ) -> DeclaredService:
         """Return the service of a role. Raises `ValueError` if its members' `options` do not fit the block."""
         keys = {**self._with_options(options), "name": role, "block": number, "routes": routes}
-        keys["match"] = match_of(site_of, role) if site_of else {"role": role}
+        keys["match"] = match_of(site_of, part_of or role) if site_of else {"role": part_of or role}
+        if part_of:
+            keys["part_of"] = part_of
+            strangers |= {names_in({})}  # a member with only the role serves in the service of that name
+        if strangers:
+            keys["strangers"] = sorted(strangers)
         hosts = [route.host for route in routes if route.host]
         if redirects.to in hosts:
             hosts.insert(0, redirects.to)

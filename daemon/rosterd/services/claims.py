@@ -4,7 +4,8 @@
 - A service has the union of its members' routes, and all their protections. A member whose protection conflicts with
   those that the service has is refused.
 - A redirected name is claimed with all its paths.
-- A route stays with its owner. Of several roles that ask for a free one at once, the first by name gets it.
+- A route stays with its owner, apart from `handovers`. Of several roles that ask for a free one at once, the first by
+  name gets it. Each of the `parts` of a role counts as a role here.
 - Any other difference keeps the value that the service has, for as long as one member declares it. So a deploy changes
   it when the last old member has gone.
 - A member that gets none of its routes is refused. If it has a server already, the service stays as it is meanwhile;
@@ -17,22 +18,31 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
+from enum import Enum
 from functools import reduce
 from operator import or_
 from typing import Final
 
 from rosterd.services.blocks import NO_REDIRECTS, DeclaredService, Redirects
-from rosterd.services.declarers import NO_DEMAND, Declarers, Demand, Invalid, Offer
+from rosterd.services.declarers import NO_DEMAND, Declarers, Demand, Invalid, Offer, Share
 from rosterd.services.permits import MAX_ROUTES, Options, Permits, Request, options_of
 from rosterd.services.protections import NO_PROTECTION, Protection
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal, ServiceError, Source
 from rosterd.values import as_clients_send
 from rosterd_node.declaration import DeclarationError, parse
-from rosterd_node.sites import service_of, tags_by_site
+from rosterd_node.sites import names_in, tags_by_site
 
 REMEMBER_S: Final = 86_400.0
+
+
+class History(Enum):
+    """The best result that the health checks of a service have ever had."""
+
+    UNTRIED = "untried"
+    FAILED = "failed"
+    SERVED = "served"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +55,10 @@ class StoredClaim:
     redirects: Redirects = NO_REDIRECTS
     site_of: str = ""
     protection: Protection = NO_PROTECTION
+    history: History = History.SERVED
+    part_of: str = ""
+    places: frozenset[str] = frozenset()
+    """Where its members run, or ran last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,14 +66,24 @@ class Claim(StoredClaim):
     """What a role owns under the present settings: routes of the `[[declared]]` block with this number."""
 
     block: int = field(kw_only=True)
+    strangers: frozenset[str] = frozenset()
 
     @classmethod
     def begun_by(cls, request: Request) -> Claim:
-        return cls((), request.options, site_of=request.site_of, block=request.block)
+        return cls((), request.options, site_of=request.site_of, history=History.UNTRIED, block=request.block)
 
     @property
     def request(self) -> Request:
-        return Request(self.block, self.routes, self.options, self.redirects, self.site_of, self.protection)
+        return Request(
+            self.block,
+            self.routes,
+            self.options,
+            self.redirects,
+            self.site_of,
+            self.protection,
+            part_of=self.part_of,
+            strangers=self.strangers,
+        )
 
     def is_for(self, request: Request) -> bool:
         """The role shop.admin and the site admin of the role shop have one name, and different members."""
@@ -76,9 +100,21 @@ _Requests = Mapping[Offer, Request]
 class Objection:
     """Why the members with this offer get none of their routes or, unless it `is_total`, only some."""
 
+    service: str
     offer: Offer
     refusal: Refusal
     is_total: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Bid:
+    """A request of a service that has a route of `owner` in it."""
+
+    service: str
+    offer: Offer
+    request: Request
+    share: Share
+    owner: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +124,7 @@ class Settlement:
     objections: tuple[Objection, ...] = ()
     unprotected: Mapping[str, Refusal] = field(default_factory=dict)
     """The services whose remembered protection the present settings cannot give."""
+    bids: tuple[Bid, ...] = ()
 
     @property
     def expires_at(self) -> float | None:
@@ -101,7 +138,7 @@ class Settlement:
         return Source(tuple(self.services.values()), ordered, permits.fences)
 
     def _error(self, objection: Objection, declarers: Declarers) -> ServiceError:
-        role, refusal = objection.offer.role, objection.refusal
+        role, refusal = objection.service, objection.refusal
         members = declarers.members_with(objection.offer)
         bars = objection.is_total and role in self.services
         spared = declarers.with_server(role, members)
@@ -140,7 +177,8 @@ def settle(
                 services[role], unprotected[role] = service, found
             else:
                 services[role] = found
-    return Settlement({role: claims[role] for role in services}, services, tuple(turn.objections), unprotected)
+    built = {role: claims[role] for role in services}
+    return Settlement(built, services, tuple(turn.objections), unprotected, tuple(turn.bids))
 
 
 def pending_options(claims: Claims, tags: Mapping[str, str]) -> Iterator[tuple[str, Options]]:
@@ -150,9 +188,16 @@ def pending_options(claims: Claims, tags: Mapping[str, str]) -> Iterator[tuple[s
             declaration = parse(tags, as_clients_send, site)
         except DeclarationError:
             continue
-        claim = claims.get(service_of(tags, site))
-        if declaration is not None and claim is not None and options_of(declaration) != claim.options:
-            yield declaration.role, options_of(declaration)
+        if declaration is None:
+            continue
+        for name, claim in claims.items():
+            is_stranger = isinstance(claim, Claim) and claim.strangers and names_in(tags) in claim.strangers
+            if (
+                (claim.part_of or name) == declaration.role
+                and not is_stranger
+                and options_of(declaration) != claim.options
+            ):
+                yield name, options_of(declaration)
 
 
 def _is_built(role: str, claim: Claim, last: Settlement) -> bool:
@@ -169,14 +214,13 @@ def _still_allowed(role: str, stored: StoredClaim, permits: Permits, last: Settl
         block = permits.block_of(route)
         if not isinstance(block, Refusal):
             by_block.setdefault(block, []).append(route)
-    if not by_block or permits.refusal_of_role(role, stored.site_of):
+    if not by_block or permits.refusal_of_role(role, stored.site_of or stored.part_of):
         return None
     block, routes = next(iter(by_block.items()))
     names = tuple(name for name in stored.redirects.names if permits.block_of(Route(name, "")) == block)
     redirects = Redirects(names, stored.redirects.to) if names else NO_REDIRECTS
-    claim = Claim(
-        tuple(routes), stored.options, stored.vacant_since, redirects, stored.site_of, stored.protection, block=block
-    )
+    kept = {each.name: getattr(stored, each.name) for each in fields(StoredClaim)}
+    claim = replace(Claim(**kept, block=block), routes=tuple(routes), redirects=redirects)
     if not _is_built(role, claim, last) and isinstance(permits.service(role, claim.request), Refusal):
         return replace(claim, options=())
     return claim
@@ -215,6 +259,7 @@ class _Turn:
     def __init__(self, claims: Mapping[str, Claim], permits: Permits, now: float) -> None:
         self.claims = dict(claims)
         self.objections: list[Objection] = []
+        self.bids: list[Bid] = []
         self._permits, self._now = permits, now
         self._owners = _Owners()
         for role, claim in claims.items():
@@ -223,7 +268,9 @@ class _Turn:
 
     def settle(self, role: str, demand: Demand) -> None:
         old = self._release(role)
-        requests = self._allowed(demand.offers, old)
+        if old is not None and old.strangers != demand.share.strangers:
+            old = replace(old, strangers=demand.share.strangers)
+        requests = self._allowed(role, demand, old)
         if requests:
             claim = self._claim_to_build_on(old, requests, demand)
             granted, refused = self._fitting(role, claim, requests, NO_PROTECTION)
@@ -231,9 +278,9 @@ class _Turn:
             if is_held:
                 granted, refused = self._fitting(role, claim, requests, claim.protection)
             self.objections += refused
-            self.objections += (Objection(offer, each.unmet) for offer, each in granted.items() if each.unmet)
+            self.objections += (Objection(role, offer, each.unmet) for offer, each in granted.items() if each.unmet)
             if granted:
-                self._keep(role, _merged(claim, granted.values(), is_held=is_held))
+                self._keep(role, _merged(claim, granted.values(), demand.share, is_held=is_held))
                 return
         if old is not None:
             self._keep_without_grant(role, old, demand)
@@ -258,40 +305,61 @@ class _Turn:
         elif self._now < old.vacant_since + REMEMBER_S:
             self._keep(role, old)
 
-    def _allowed(self, offers: Iterable[Offer], old: Claim | None) -> _Requests:
+    def _allowed(self, role: str, demand: Demand, old: Claim | None) -> _Requests:
         """Return the requests that the settings and the other roles allow, each with its free routes, in order."""
         requests: dict[Offer, Request] = {}
-        for offer in offers:
-            request = Refusal(offer.reason, "") if isinstance(offer, Invalid) else self._permits.judge(offer)
+        part_of = old.part_of if old else demand.share.part_of
+        for offer in demand.offers:
+            request = self._judged(offer, part_of, demand.share)
             if isinstance(request, Refusal):
-                self.objections.append(Objection(offer, request))
+                self.objections.append(Objection(role, offer, request))
                 continue
             is_in_block = old is not None and old.block == request.block
             limit = self._permits.blocks[request.block].max_services
             if not is_in_block and self._sizes[request.block] >= limit:
-                self.objections.append(Objection(offer, _block_is_full(limit)))
+                self.objections.append(Objection(role, offer, _block_is_full(limit)))
                 continue
-            free = self._free_part(offer, request)
+            free = self._free_part(role, offer, request, demand.share)
             if free.routes:
                 requests[offer] = free
         return dict(sorted(requests.items(), key=lambda pair: repr(pair[1])))
 
-    def _free_part(self, offer: Offer, request: Request) -> Request:
+    def _judged(self, offer: Offer, part_of: str, share: Share) -> Request | Refusal:
+        if isinstance(offer, Invalid):
+            return Refusal(offer.reason, "")
+        if part_of and offer.role != part_of:
+            return Refusal(f"{offer.role} is the name of a site of the role {part_of}", "choose another role")
+        request = self._permits.judge(offer)
+        if isinstance(request, Refusal) or share.routes is None:
+            return request
+        routes = tuple(route for route in request.routes if route in share.routes)
+        target = next((route for route in request.routes if route.host == request.redirects.to), None)
+        return replace(request, routes=routes, redirects=request.redirects if target in routes else NO_REDIRECTS)
+
+    def _free_part(self, role: str, offer: Offer, request: Request, share: Share) -> Request:
         """Return the request without what other roles own, and object to the first of that."""
         owners = {route: self._owners.of_route(route) for route in request.routes}
         routes = tuple(route for route, owner in owners.items() if owner is None)
         of_names = {Route(name, ""): self._owners.of_name(name) for name in request.redirects.names}
         names = tuple(route.host for route, owner in of_names.items() if owner is None)
+        others = sorted(set(filter(None, (owners | of_names).values())))
+        self.bids += (Bid(role, offer, request, share, owner) for owner in others)
         for route, owner in (owners | of_names).items():
             if owner is not None:
-                self.objections.append(Objection(offer, self._conflict(route, owner), is_total=not routes))
+                self.objections.append(
+                    Objection(role, offer, self._conflict(route, owner, request), is_total=not routes)
+                )
                 return replace(request, routes=routes, redirects=Redirects(names, request.redirects.to))
         return request
 
-    def _conflict(self, route: Route, owner: str) -> Refusal:
-        if self.claims[owner].vacant_since is not None:
-            return Refusal(f"{route} is kept for {owner}, which has no members", f"run `rosterd forget {owner}`")
-        role = self.claims[owner].site_of or owner
+    def _conflict(self, route: Route, owner: str, request: Request) -> Refusal:
+        claim = self.claims[owner]
+        if claim.vacant_since is not None:
+            reason = f"{route} is kept for {owner}, which has no members"
+            if not request.protection.covers(claim.protection):
+                reason += ", and had a protection that this member lacks"
+            return Refusal(reason, f"run `rosterd forget {owner}`")
+        role = claim.site_of or claim.part_of or owner
         return Refusal(f"{route} already leads to {owner}", f"choose another one, or join it with role={role}")
 
     def _claim_to_build_on(self, old: Claim | None, requests: _Requests, demand: Demand) -> Claim:
@@ -318,7 +386,7 @@ class _Turn:
         for offer, request in newcomers_last:
             with_request = claimed.union(request.routes, request.redirects.names)
             if refusal := _misfit(role, claim, request, len(with_request)) or self._clash(role, request, protection):
-                refused.append(Objection(offer, refusal))
+                refused.append(Objection(role, offer, refusal))
             else:
                 granted[offer], claimed, protection = request, with_request, protection | request.protection
         return granted, refused
@@ -347,7 +415,7 @@ def _block_is_full(limit: int) -> Refusal:
     return Refusal(f"its [[declared]] block has {limit} services, which is the limit", remedy)
 
 
-def _merged(claim: Claim, granted: Collection[Request], *, is_held: bool) -> Claim:
+def _merged(claim: Claim, granted: Collection[Request], share: Share, *, is_held: bool) -> Claim:
     """Return the claim with what its members ask for. While it `is_held`, it also keeps all that it has."""
     asked = dict.fromkeys(route for request in granted for route in request.routes)
     kept = dict.fromkeys(route for route in claim.routes if is_held or route in asked)
@@ -357,7 +425,18 @@ def _merged(claim: Claim, granted: Collection[Request], *, is_held: bool) -> Cla
     parts = [claim.request, *granted] if is_held else granted
     protection = reduce(or_, (each.protection for each in parts))
     redirects = _merged_redirects([each.redirects for each in parts], claim.redirects.to, routes)
-    return Claim(routes, options, None, redirects, claim.site_of, protection, block=claim.block)
+    places = claim.places | share.places if is_held else share.places
+    return replace(
+        claim,
+        routes=routes,
+        options=options,
+        vacant_since=None,
+        redirects=redirects,
+        protection=protection,
+        part_of=share.part_of,
+        places=places,
+        strangers=share.strangers,
+    )
 
 
 def _merged_redirects(asked: Collection[Redirects], present_target: str, routes: Iterable[Route]) -> Redirects:

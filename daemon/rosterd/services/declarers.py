@@ -7,12 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
+from rosterd.members.hosts import place_of
 from rosterd.members.table import EMPTY, Table, changed_names
 from rosterd.model import Entry, Member, Server, Status
+from rosterd.services.routes import Route
 from rosterd.values import as_clients_send
 from rosterd_node.declaration import Declaration, DeclarationError, parse
-from rosterd_node.sites import declares, further_sites, service_of
+from rosterd_node.hosts.listing import SINCE
+from rosterd_node.sites import declares, further_sites, names_in, service_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +30,28 @@ class Invalid:
 Offer = Declaration | Invalid
 
 
+class Origin(NamedTuple):
+    """An offer with its member's place and `names_in`. `since` is when that host first ran the role; 0 if not known."""
+
+    offer: Offer
+    place: str
+    names: str
+    since: int
+
+
+@dataclass(frozen=True, slots=True)
+class Share:
+    """What `parts` gives one service of a role: these `routes` or all, and all members but the `strangers`."""
+
+    part_of: str = ""
+    places: frozenset[str] = frozenset()
+    routes: frozenset[Route] | None = None
+    strangers: frozenset[str] = frozenset()
+
+
+WHOLE = Share()
+
+
 @dataclass(frozen=True, slots=True)
 class Demand:
     """The members of one role. `served` are the offers of its servers, with None for a member that is not known."""
@@ -33,6 +59,8 @@ class Demand:
     offers: frozenset[Offer] = frozenset()
     served: frozenset[Offer | None] = frozenset()
     has_servers: bool = False
+    origins: frozenset[Origin] = frozenset()
+    share: Share = WHOLE
 
 
 NO_DEMAND = Demand()
@@ -42,15 +70,16 @@ class Declarers:
     def __init__(self) -> None:
         self.demands: Mapping[str, Demand] = {}
         """By role. It stays the same object until a demand changes."""
-        self._offers: dict[str, dict[str, Offer]] = {}
+        self._offers: dict[str, dict[str, Origin]] = {}
         """By role and member."""
         self._roles: dict[str, set[str]] = {}
         """By member. A further site counts as a role of its own."""
+        self._parts: Mapping[str, str] = {}
         self._table = EMPTY
         self._served: Mapping[str, Mapping[str, Server]] = {}
 
     def members_with(self, offer: Offer) -> tuple[str, ...]:
-        return tuple(sorted(name for name, each in self._offers.get(offer.role, {}).items() if each == offer))
+        return tuple(sorted(name for name, each in self._offers.get(offer.role, {}).items() if each.offer == offer))
 
     def with_server(self, role: str, members: Iterable[str]) -> frozenset[str]:
         lines = self._served.get(role, {})
@@ -62,15 +91,29 @@ class Declarers:
         known = {name for name in others if name in entries and isinstance(entries[name].subject, Member)}
         return tuple(sorted(others - known))
 
-    def follow(self, table: Table, served: Mapping[str, Mapping[str, Server]], declared: Container[str]) -> None:
-        """Take the members, and the servers by service, of which those of the `declared` services count."""
+    def follow(
+        self,
+        table: Table,
+        served: Mapping[str, Mapping[str, Server]],
+        declared: Container[str],
+        parts: Mapping[str, str] | None = None,
+    ) -> None:
+        """Take the members, and the servers by service, of which those of the `declared` services count.
+
+        `parts` has the role of each service that is a part of one.
+        """
         changed = changed_names(self._table, table)
         roles = {role for name in changed for role in self._take(name, table.entries.get(name))}
         for service in served.keys() | self._served.keys() if changed or served is not self._served else ():
             lines = served.get(service, {})
-            if service in declared and (lines is not self._served.get(service) or not lines.keys().isdisjoint(changed)):
+            counts = service in declared or service in self.demands
+            if counts and (lines is not self._served.get(service) or not lines.keys().isdisjoint(changed)):
                 roles.add(service)
-        self._table, self._served = table, served
+        known_parts = {**self._parts, **(parts or {})}
+        roles.update(self._parts.keys() ^ (parts or {}).keys())
+        roles.update([role for part, role in known_parts.items() if part in roles])
+        roles.update([part for part, role in known_parts.items() if role in roles])
+        self._table, self._served, self._parts = table, served, parts or {}
         found = {role: self._demand_of(role) for role in roles}
         if any(demand != self.demands.get(role, NO_DEMAND) for role, demand in found.items()):
             self.demands = {role: each for role, each in {**self.demands, **found}.items() if each != NO_DEMAND}
@@ -82,21 +125,33 @@ class Declarers:
             del self._offers[role][name]
         if entry is not None and isinstance(entry.subject, Member):
             for offer in _offers_of(entry.subject):
-                self._offers.setdefault(offer.role, {})[name] = offer
+                self._offers.setdefault(offer.role, {})[name] = _origin(offer, entry.subject)
                 self._roles.setdefault(name, set()).add(offer.role)
         return before.union(self._roles.get(name, ()))
 
     def _demand_of(self, role: str) -> Demand:
-        entries, lines, offers = self._table.entries, self._served.get(role, {}), self._offers.pop(role, {})
-        for name in [name for name in offers if name not in lines and entries[name].status is not Status.ALIVE]:
-            del offers[name]
-            self._roles[name].remove(role)
-        if offers:
-            self._offers[role] = offers
-        served: set[Offer | None] = {offers[name] for name in lines if name in offers}
+        self._drop_departed(role)
+        origins = frozenset(self._offers.get(role, {}).values())
+        lines, members = self._served.get(role, {}), self._offers.get(self._parts.get(role, role), {})
+        served: set[Offer | None] = {members[name].offer for name in lines if name in members}
         if self.unknown_servers(role):
             served.add(None)
-        return Demand(frozenset(offers.values()), frozenset(served), bool(lines))
+        return Demand(frozenset(each.offer for each in origins), frozenset(served), bool(lines), origins)
+
+    def _drop_departed(self, role: str) -> None:
+        services = [role, *(part for part, of in self._parts.items() if of == role)]
+        entries, offers = self._table.entries, self._offers.pop(role, {})
+        for name in offers.keys() - {name for service in services for name in self._served.get(service, ())}:
+            if entries[name].status is not Status.ALIVE:
+                del offers[name]
+                self._roles[name].remove(role)
+        if offers:
+            self._offers[role] = offers
+
+
+def _origin(offer: Offer, member: Member) -> Origin:
+    since = member.tags.get(SINCE, "")[:12]
+    return Origin(offer, place_of(member), names_in(member.tags), int(since) if since.isdecimal() else 0)
 
 
 def _offers_of(member: Member) -> Iterator[Offer]:

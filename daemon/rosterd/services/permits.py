@@ -49,6 +49,8 @@ class Request:
     site_of: str = ""
     protection: Protection = NO_PROTECTION
     unmet: Refusal | None = None
+    part_of: str = ""
+    strangers: frozenset[str] = frozenset()
 
 
 class Permits:
@@ -116,7 +118,14 @@ class Permits:
         remedy = "correct the tag, or the [[declared]] block"
         try:
             return block.service(
-                request.block, role, request.routes, options, redirects=request.redirects, site_of=request.site_of
+                request.block,
+                role,
+                request.routes,
+                options,
+                redirects=request.redirects,
+                site_of=request.site_of,
+                part_of=request.part_of,
+                strangers=request.strangers,
             )
         except ValidationError as error:
             first = error.errors()[0]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from rosterd.members.hosts import REMOVED
+from rosterd.members.hosts import REMOVED, place_of
 from rosterd.members.table import Table
 from rosterd.model import Member
 from rosterd.model.memo import once_for_each
@@ -17,21 +17,27 @@ from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceTable
 
 
-def removed_services(members: Table, claims: Claims) -> dict[str, float]:
-    """Return the services all of whose known members were removed, each with the time at which it became vacant."""
+def removed_services(members: Table, claims: Claims, mark: str = REMOVED) -> dict[str, float]:
+    """Return the services all of whose known members have this mark, each with the time at which it became vacant."""
     vacant = {name: claim.vacant_since for name, claim in claims.items() if claim.vacant_since is not None}
     if not vacant:
         return {}
-    removed, others = set(), set()
+    by_role: dict[str | None, list[Member]] = {}
     for entry in members.entries.values():
-        if not isinstance(entry.subject, Member):
-            continue
-        if entry.subject.is_listed and REMOVED in entry.subject.tags:
-            removed.add(entry.subject.role)
-        else:
-            others.add(entry.subject.role)
-    roles = removed - others
-    return {name: since for name, since in vacant.items() if (claims[name].site_of or name) in roles}
+        if isinstance(entry.subject, Member):
+            by_role.setdefault(entry.subject.role, []).append(entry.subject)
+    places: dict[str, set[str]] = {}
+    for name, claim in claims.items():
+        places.setdefault(claim.part_of or name, set()).update(claim.places)
+
+    def is_removed(name: str) -> bool:
+        claim = claims[name]
+        role = claim.part_of or name
+        of_other_parts = places[role] - claim.places
+        own = [each for each in by_role.get(claim.site_of or role, ()) if place_of(each) not in of_other_parts]
+        return bool(own) and all(each.is_listed and mark in each.tags for each in own)
+
+    return {name: since for name, since in vacant.items() if is_removed(name)}
 
 
 def without_futile_waits(table: ServiceTable, members: Table, claims: Claims, now: float) -> ServiceTable:

@@ -499,6 +499,10 @@ class ServiceSettings(Section):
     def with_keys(self, values: Mapping[str, object]) -> Self:
         return self.model_copy(update=values)
 
+    def turns_away(self, _tags: Mapping[str, str], /) -> bool:
+        """Return whether a member with these tags belongs to another site, and may not even be the last server."""
+        return False
+
     def matches(self, tags: Mapping[str, str]) -> bool:
         """Return whether a member with these tags serves here."""
         return bool(self.match) and all(tags.get(tag) == value for tag, value in self.match.items())

@@ -1,0 +1,153 @@
+"""Divides a role whose containers declare different routes in different places. Pure.
+
+A place is one Compose service on one host, so the two versions of a deploy share it. The routes that the same places
+declare form one service. Usually that is all routes of a role. Otherwise the earlier site keeps the name of the role,
+and each other one is a part, such as `shop-app-on-web2`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain, count
+from typing import Final
+
+from rosterd.services.claims import Claims, StoredClaim
+from rosterd.services.declarers import NO_DEMAND, Demand, Invalid, Origin, Share
+from rosterd.services.permits import Permits, Request
+from rosterd.services.routes import Route
+from rosterd_node.tags import NAME
+
+_MAX_ROLE: Final = 38
+_MAX_HOST: Final = 16
+"""With a number, the name of a part must be a valid name too."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Site:
+    """The routes that exactly these places declare, and the members that declare one of them."""
+
+    places: frozenset[str]
+    routes: frozenset[Route]
+    origins: frozenset[Origin]
+
+    @property
+    def beginning(self) -> tuple[float, str]:
+        """When and where it first ran, which is the same on every balancer."""
+        return min((each.since, each.place) for each in self.origins)
+
+
+def parts_of(claims: Claims) -> dict[str, str]:
+    """Return the role of each part."""
+    return {name: claim.part_of for name, claim in claims.items() if claim.part_of}
+
+
+def divide(claims: Claims, demands: Mapping[str, Demand], permits: Permits) -> tuple[Claims, Mapping[str, Demand]]:
+    """Return the claims and the demands by service, for `settle`."""
+    division = _Division(claims, demands, permits)
+    parts = parts_of(claims)
+    for role in sorted(demands.keys() - parts.keys()):
+        division.divide(role, sorted(name for name, of in parts.items() if of == role))
+    return division.claims, division.demands
+
+
+class _Division:
+    def __init__(self, claims: Claims, demands: Mapping[str, Demand], permits: Permits) -> None:
+        self.claims, self.demands, self._permits = dict(claims), dict(demands), permits
+
+    def divide(self, role: str, parts: Sequence[str]) -> None:
+        whole = self.demands[role]
+        sites = _sites_of(whole.origins, self._permits)
+        present = {place for site in sites for place in site.places}
+        named = self._named(role, parts, sites, present)
+        for name in parts:
+            if name not in named and self.claims[name].places <= present:
+                del self.claims[name]  # its containers declare other routes now
+        services = {role, *named, *(name for name in parts if name in self.claims)}
+        if services == {role}:
+            self.demands[role] = replace(whole, share=Share(places=frozenset(present)))
+            return
+        for name in services:
+            self._give_share(name, role, whole, named)
+
+    def _named(
+        self, role: str, parts: Sequence[str], sites: Sequence[_Site], present: Collection[str]
+    ) -> dict[str, _Site]:
+        named, unnamed = {}, list(sites)
+        for name in (role, *parts):
+            if name in self.claims and (site := _continuation(self.claims[name], unnamed, present)):
+                named[name] = site
+                unnamed.remove(site)
+        if unnamed and role not in self.claims:
+            named[role] = _widest(unnamed)[0]
+            unnamed.remove(named[role])
+        for site in unnamed:
+            named[self._new_name(role, site, named)] = site
+        return named
+
+    def _new_name(self, role: str, site: _Site, named: Collection[str]) -> str:
+        _, place = site.beginning
+        host = place.partition("/")[0][:_MAX_HOST]
+        stem = f"{role[:_MAX_ROLE]}-on-{host if NAME.fullmatch(host) else 'machines'}"
+        taken = {*named, *self.claims, *(name for name, demand in self.demands.items() if demand.offers)}
+        names = chain([stem], (f"{stem}-{number}" for number in count(2)))
+        return next(name for name in names if name not in taken and not self._permits.refusal_of_role(name))
+
+    def _give_share(self, name: str, role: str, whole: Demand, named: Mapping[str, _Site]) -> None:
+        own_names = {each.names for each in whole.origins if name in (_services_of(each, named) or [role])}
+        offers = frozenset(each.offer for each in whole.origins if each.names in own_names)
+        strangers = frozenset(each.names for each in whole.origins) - own_names
+        share = Share(part_of="" if name == role else role, strangers=strangers)
+        if site := named.get(name):
+            share = replace(share, places=site.places, routes=site.routes)
+            self._give_up(name, {route for other in named.values() if other is not site for route in other.routes})
+        demand, foreign = self.demands.get(name, NO_DEMAND), whole.offers - offers
+        offers |= demand.offers - foreign
+        self.demands[name] = replace(demand, offers=offers, served=demand.served - foreign, share=share)
+
+    def _give_up(self, name: str, routes: Collection[Route]) -> None:
+        """A service would otherwise keep these for as long as one of its members is not known."""
+        claim = self.claims.get(name)
+        if claim is not None and any(route in routes for route in claim.routes):
+            self.claims[name] = replace(claim, routes=tuple(route for route in claim.routes if route not in routes))
+
+
+def _sites_of(origins: Collection[Origin], permits: Permits) -> list[_Site]:
+    """Return the sites of the declarations that the settings allow, the earliest first."""
+    declaring = defaultdict[Route, list[Origin]](list)
+    for origin in origins:
+        if not isinstance(origin.offer, Invalid) and isinstance(request := permits.judge(origin.offer), Request):
+            for route in request.routes:
+                declaring[route].append(origin)
+    by_places = defaultdict[frozenset[str], list[Route]](list)
+    for route in sorted(declaring):
+        by_places[frozenset(each.place for each in declaring[route])].append(route)
+    sites = [
+        _Site(places, frozenset(routes), frozenset(each for route in routes for each in declaring[route]))
+        for places, routes in by_places.items()
+    ]
+    return sorted(sites, key=lambda site: site.beginning)
+
+
+def _continuation(claim: StoredClaim, sites: Sequence[_Site], present: Collection[str]) -> _Site | None:
+    """Return the site with the oldest route of a service; or else the one that has replaced it in all its places."""
+    if with_its_routes := [site for site in sites if not site.routes.isdisjoint(claim.routes)]:
+        widest = _widest(with_its_routes)
+        return next(site for route in claim.routes for site in widest if route in site.routes)
+    if not claim.places:  # 0.4.0 has stored it
+        return next(iter(sites), None)
+    if claim.places.issubset(present):
+        return next((site for site in sites if site.places & claim.places), None)
+    return None
+
+
+def _widest(sites: Sequence[_Site]) -> list[_Site]:
+    """Leave out the routes that only some replicas declare, such as the old ones at the end of a deploy."""
+    return [site for site in sites if not any(site.places < other.places for other in sites)]
+
+
+def _services_of(origin: Origin, named: Mapping[str, _Site]) -> list[str]:
+    """A refused declaration belongs to no site. It counts beside members with the same names, or in the same place."""
+    alike = [name for name, site in named.items() if any(each.names == origin.names for each in site.origins)]
+    return alike or [name for name, site in named.items() if origin.place in site.places]
