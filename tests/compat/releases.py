@@ -21,7 +21,7 @@ from tests.support.web_server import WebServer
 
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
-FIRST, SECOND, THIRD, FOURTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113"
+FIRST, SECOND, THIRD, FOURTH, FIFTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5"
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py) and its exit codes (everyday.py)."""
 

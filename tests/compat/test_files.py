@@ -14,7 +14,7 @@ from rosterd.config.last_good import FORMAT_FILE, GoodTemplate
 from rosterd.config.template import Part, Template
 from rosterd_node import join_token
 from tests.compat import interface
-from tests.compat.releases import FIRST, FOURTH, PRESENT, SECOND, TREE, ShippedBalancer, recorded
+from tests.compat.releases import FIFTH, FIRST, FOURTH, PRESENT, SECOND, TREE, ShippedBalancer, recorded
 from tests.support import forked_rosterd
 from tests.support.certificate import Certificate
 
@@ -60,7 +60,9 @@ def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path
         kept = tmp_path / "last-good.cfg.j2"
         for following in (PRESENT, release):
             comment = f"# before {following.tree}"
-            added = f"{{% block sections %}}\n{comment}\n{{% endblock %}}\n" if commit == FOURTH else f"{comment}\n"
+            added = f"{comment}\n"
+            if commit in {FOURTH, FIFTH}:
+                added = f"{{% block sections %}}\n{added}{{% endblock %}}\n"
             balancer.edit_template((release.tree / "haproxy" / "haproxy.cfg.j2").read_text() + added)
             balancer.until(lambda comment=comment: kept.exists() and comment in kept.read_text(), "the copy")
             balancer.edit_template("{% if")

@@ -2,7 +2,9 @@
 
 import json
 
-from tests.compat.releases import COMMITS, FOURTH, PRESENT, SECOND, ShippedBalancer
+import pytest
+
+from tests.compat.releases import COMMITS, FIFTH, FOURTH, PRESENT, SECOND, ShippedBalancer
 from tests.support.deploying import Run, Site, visitors
 
 
@@ -39,20 +41,21 @@ def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed):
+@pytest.mark.parametrize("commit", [SECOND, FIFTH])
+def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
-    second = installed(SECOND)
+    earlier = installed(commit)
     with (
-        ShippedBalancer(tmp_path_factory.mktemp("b"), second) as old,
+        ShippedBalancer(tmp_path_factory.mktemp("b"), earlier) as old,
         ShippedBalancer(tmp_path_factory.mktemp("b"), PRESENT) as new,
     ):
         new.agent.join = (old.agent.gossip,)
         old.start()
         new.start()
-        nodes = [old.add_node(PRESENT), old.add_node(second)]
+        nodes = [old.add_node(PRESENT), old.add_node(earlier)]
         for balancer in (old, new):
             balancer.wait_served(*nodes)
-        for balancer, release, peer in ((old, second, new), (new, PRESENT, old)):
+        for balancer, release, peer in ((old, earlier, new), (new, PRESENT, old)):
             balancer.until(lambda each=balancer: each.daemon.get("/v1/balancers")["agree"], "both to agree")
             assert len(json.loads(balancer.succeed(release, "balancers", "--json"))["balancers"]) == 2
             mark = peer.daemon.mark()

@@ -3,10 +3,8 @@
 import pytest
 
 from rosterd_node.declaration import with_protected_mark
-from tests.compat.releases import FOURTH, PRESENT, ShippedBalancer
+from tests.compat.releases import FIFTH, FOURTH, PRESENT, ShippedBalancer
 from tests.support.authority import authority
-
-pytestmark = pytest.mark.parametrize("commit", [FOURTH])
 
 OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From = "overrides" }\n'
 
@@ -59,17 +57,19 @@ print(json.dumps(fields_of(rollbacks.read())))
 
 
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
-def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, release, is_upgrade):
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH])
+def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, release, is_upgrade):
     """They need a CA and failing requests, so each version's own code for these files is run without its daemon."""
     writer, reader = (release, PRESENT) if is_upgrade else (PRESENT, release)
     (tmp_path / "bundle").write_bytes(authority().issue("a.test").bundle)
     stores = STORES.format(folder=str(tmp_path))
-    spent = SPENT_IN_TIMES if is_upgrade else SPENT_IN_BUDGETS
+    spent = SPENT_IN_TIMES if is_upgrade and commit == FOURTH else SPENT_IN_BUDGETS
     written = writer.python("-c", stores + spent + WRITE + READ)
     assert reader.python("-c", stores + READ) == written
     PRESENT.python("-c", stores + SPENT_IN_BUDGETS + HAS_SPENT)
 
 
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH])
 def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollback(tmp_path_factory, release):
     """The members have gone and the override file is broken, so only the stored files can tell what to serve."""
     directory = tmp_path_factory.mktemp("b")
@@ -105,6 +105,7 @@ def response(balancer, role):
     return status, headers.get("x-from")
 
 
+@pytest.mark.parametrize("commit", [FOURTH])  # the last one that knew no such tags
 def test_site_that_its_tags_protect_is_not_open_after_a_rollback_or_on_an_older_balancer(tmp_path_factory, release):
     directory = tmp_path_factory.mktemp("b")
     overrides = directory / "overrides.toml"
