@@ -14,12 +14,13 @@ LOCK = TREE / "requirements" / "browser.lock"
 WITHIN_S = 300
 
 _INSTALL = """
-import asyncio, sys, rattler
+import asyncio, os, sys, rattler
 work, wanted = sys.argv[1:]
 gateway = rattler.Gateway(cache_dir=work + "/index")
 machine = rattler.VirtualPackage.detect()
 records = asyncio.run(rattler.solve(["conda-forge"], [wanted], gateway=gateway, virtual_packages=machine))
 asyncio.run(rattler.install(records, work + "/made", cache_dir=work + "/packages", show_progress=False))
+os._exit(0)  # rattler's threads can crash an interpreter that shuts down
 """
 
 
