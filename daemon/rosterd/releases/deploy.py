@@ -315,9 +315,10 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
     if facts.silence and facts.now < deploy.since + SETTLE_S:
         return Decision(deploy)
     deploy = replace(deploy, old=old)
-    if deploy.options.stops_first and old:
+    if deploy.options.stops_first:
         paused = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
-        return Decision(paused.at(Step.PAUSE, facts.now), ("holding requests, and stopping the old version",))
+        messages = ("holding requests, and stopping the old version",) if old else ()
+        return Decision(paused.at(Step.PAUSE, facts.now), messages)
     return _start_new(deploy, facts)
 
 
@@ -617,7 +618,7 @@ def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
 
 def _resume(deploy: Deploy, facts: Facts) -> Decision:
     is_back = facts.is_settled and all(each.old_up for each in facts.standings.values())
-    if not is_back and facts.now < deploy.since + deploy.options.wait_s:
+    if deploy.old and not is_back and facts.now < deploy.since + deploy.options.wait_s:
         return Decision(deploy)
     return Decision(deploy.at(Step.END, facts.now))
 
@@ -654,7 +655,7 @@ def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
 
 def _summary(deploy: Deploy, facts: Facts, *, are_all_removed: bool) -> list[str]:
     remind = "before the next `docker compose up`, which would start"
-    if deploy.options.is_of_project and deploy.exit_code == DONE:
+    if deploy.options.is_of_project and (deploy.exit_code == DONE or not deploy.old):
         return []
     if deploy.exit_code == DONE:
         done = f"done: {_names(deploy, facts.engines.among(deploy.new))}"

@@ -1,0 +1,172 @@
+"""What stands in the way of starting a service on a host, and what the user has to agree to. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from rosterd_ctl.definitions import Definitions
+from rosterd_ctl.placement import shipped_path
+from rosterd_ctl.project import Document, Kind, Port, Service, Storage
+from rosterd_ctl.running import PROJECT, Container, HostState
+from rosterd_node.registrar import admission, findings
+from rosterd_node.registrar.labels import PREFIX
+
+_RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "use_api_socket")
+"""These need Compose to start and stop the container, and a release has it only create one."""
+_OF_BALANCER: Final = (Port("", 80), Port("", 443))
+
+
+def label_errors(project: str, service: Service) -> list[str]:
+    """Return what the registrar would refuse, and the slips for which a site would be missing or lack a name."""
+    container = service.as_container(project)
+    found = findings.of_labels(container, service.offered_ports)
+    slips = [each.reason for each in found if each.event in ("label.misspelt", "label.split")]
+    return [*admission.objections(container, service.offered_ports), *slips]
+
+
+def label_warnings(project: str, service: Service) -> list[str]:
+    return [each.reason for each in findings.of_labels(service.as_container(project), service.offered_ports)]
+
+
+def obstacles(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+    """Yield what would fail, or harm data. `started` has all services that get new containers."""
+    for key in _RUN_BY_COMPOSE:
+        if service.definition.get(key):
+            yield f"a release does not apply `{key}`: do that in the image's entrypoint, or in a migration"
+    yield from _moved_mounts(wanted, service, host)
+    yield from _unreachable(wanted, service, host, started)
+    yield from _attachments(wanted, service, host)
+    yield from _taken(service, host)
+    yield from _networks(wanted, service, host)
+    yield from _volumes(wanted, service, host)
+
+
+def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for container in host.present(service.name):
+        for mount in wanted.mounts(service, host):
+            present = container.mounts.get(mount.target)
+            if not present or not present.holds_data or not mount.is_writable or present.source in host.untouched:
+                continue
+            if present.source != mount.source:
+                yield (
+                    f"{mount.target} is {present.source} on {host.name}, and would become {mount.source}: undo that "
+                    f"change, or copy the data and remove the container {container.name}"
+                )
+
+
+def _unreachable(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+    for other in wanted.remote_needs(service, host):
+        if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
+            continue  # nothing listens there, so this is only an order of starts
+        there = wanted.placement.hosts[other.name][0]
+        cause = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}"
+        applied = [port for each in there.present(other.name) for port in each.ports]
+        if not any(port.listens_at(there.address) for port in other.fixed_ports):
+            number = next(iter(other.offered_ports), "PORT")
+            yield f'{cause}: give {other.name} `ports: ["{there.address}:{number}:{number}"]`, if that is private'
+        elif other.name not in started and not any(port.listens_at(there.address) for port in applied):
+            yield f"{cause}: run `rosterctl deploy {other.name}` first, which restarts it with its published port"
+
+
+def _attachments(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
+    for other in wanted.project.services.values():
+        if other.name in service.attached_to | linked and host not in wanted.placement.hosts[other.name]:
+            yield f"it uses the container of {other.name}, on another host: give both the same x-rosterd.hosts"
+        if service.name in other.attached_to and host.running(other.name):
+            yield f"{other.name} uses its container, and would lose it: stop {other.name} on {host.name} first"
+
+
+def _taken(service: Service, host: HostState) -> Iterator[str]:
+    if host.has_balancer and any(port.collides_with(own) for port in service.fixed_ports for own in _OF_BALANCER):
+        yield f"the balancer on {host.name} has the ports 80 and 443: remove `ports`, since a site needs none"
+    siblings = [each for each in host.containers if each.service != service.name]
+    for other in (*host.neighbours, *siblings):
+        if other.name == service.definition.get("container_name"):
+            yield f"another container on {host.name} is called {other.name}: remove it, or change container_name"
+        for port in service.fixed_ports:
+            if other.is_running and any(map(port.collides_with, other.ports)):
+                yield f"{other.name} on {host.name} has the port {port.number}: stop it, or publish another port"
+    for other in host.neighbours:
+        if other.is_running and (shared := _routes(service.labels) & _routes(other.labels)):
+            owner = other.labels.get(PROJECT, other.name)
+            yield f"{owner} on {host.name} serves {min(shared)} already: give this site another name in {PREFIX}hosts"
+
+
+def _routes(labels: Mapping[str, str]) -> set[str]:
+    """Return the routes that a container needs for itself. With these labels it may share them, or have none."""
+    if labels.keys() & {f"{PREFIX}{key}" for key in ("role", "canary", "enable")}:
+        return set()
+    names, paths = (labels.get(f"{PREFIX}{key}", "").replace(",", " ").split() for key in ("hosts", "paths"))
+    return {f"{name}{path}" for name in names for path in paths or [""]}
+
+
+def _networks(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for key in service.definition.get("networks", ()):
+        network = wanted.project.networks[key]
+        name, present = network["name"], host.networks.get(network["name"])
+        if network.get("external"):
+            if present is None:
+                yield f"{host.name} lacks the external network {name}: create it there with `docker network create`"
+        elif present is not None and not _is_same_network(network, present):
+            yield f"the network {name} has changed, and Docker cannot change one that is in use: give it a new name"
+
+
+def _volumes(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for name in (mount.source for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source):
+        volume, present = wanted.project.volumes[name], host.volumes.get(name)
+        if volume.get("external"):
+            if present is None:
+                yield f"{host.name} lacks the external volume {name}: create it there with `docker volume create`"
+        elif present is not None and not _has_same_driver(volume, present):
+            yield f"the driver of the volume {name} has changed, which would empty it: undo that change"
+
+
+def _is_same_network(network: Document, present: Document) -> bool:
+    subnets = {each["subnet"] for each in network.get("ipam", {}).get("config", ()) if "subnet" in each}
+    return (
+        _has_same_driver(network, present)
+        and network.get("internal", False) == present["Internal"]
+        and network.get("enable_ipv6", present["EnableIPv6"]) == present["EnableIPv6"]
+        and subnets <= {each.get("Subnet") for each in present["IPAM"]["Config"] or ()}
+    )
+
+
+def _has_same_driver(defined: Document, present: Document) -> bool:
+    has_options = defined.get("driver_opts", {}).items() <= (present["Options"] or {}).items()
+    return bool(has_options and defined.get("driver", present["Driver"]) == present["Driver"])
+
+
+# --- questions ---------------------------------------------------------------------------------------------------
+
+
+def questions(project: str, service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
+    """Yield the changes that may come from the wrong checkout. A value is never among them."""
+    present = [(host, container) for host in hosts for container in host.present(service.name)]
+    variables, secrets = set[str](), set[str]()
+    targets = {mount.target for mount in service.mounts if mount.is_writable or not mount.digest}
+    for host, container in present:
+        variables |= _changed_variables(service, container, host.image_environments.get(container.image_id, {}))
+        for mount in service.mounts:
+            mounted = container.mounts.get(mount.target)
+            if mount.is_secret and mounted and mounted.source != shipped_path(project, mount):
+                secrets.add(mount.target)
+        for mount in container.mounts.values():
+            if mount.holds_data and mount.target not in targets and mount.source not in host.untouched:
+                yield f"no longer has {mount.source} on {host.name} at {mount.target}"
+    if released and not present:
+        variables = {name for name, _ in service.environment.items() ^ released.environment.items()}
+        secrets = {mount.target for mount in service.mounts if mount.is_secret and mount not in released.mounts}
+    if variables:
+        yield f"these variables change: {', '.join(sorted(variables))}"
+    if secrets:
+        yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
+
+
+def _changed_variables(service: Service, container: Container, of_image: Mapping[str, str]) -> set[str]:
+    changed = {name for name, _ in service.environment.items() - container.environment.items()}
+    own = {name for name, _ in container.environment.items() - of_image.items()}
+    # Docker's client adds those of its own configuration.
+    removed = {name for name in own - service.environment.keys() if not name.lower().endswith("_proxy")}
+    return changed | removed

@@ -1,0 +1,167 @@
+"""`rosterctl setup`: makes hosts a cluster, adds new ones, and upgrades them one by one.
+
+The script `rosterd-host` defines rosterd's own containers. It runs here, against each host's engine.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from rosterd_ctl import images, own_images, settings
+from rosterd_ctl.checkout import Checkout, Targets
+from rosterd_ctl.console import confirm, say
+from rosterd_ctl.engine import Engine, connect
+from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at, platform_of
+from rosterd_ctl.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
+from rosterd_ctl.project import Document
+from rosterd_node.hosts import config
+
+SCRIPT: Final = Path(__file__).with_name("rosterd-host")
+_SENT: Final = {BALANCER_IMAGE: "rosterd.invalid/setup:balancer", REGISTRAR_IMAGE: "rosterd.invalid/setup:registrar"}
+"""The images get their usual names only on a host's turn, so that a refused setup leaves nothing for `up` to find."""
+
+
+@dataclass(slots=True)
+class _Machine:
+    """A host as it should become. `member` is None until it is in the cluster."""
+
+    url: str
+    engine: Engine
+    member: Host | None
+    has_balancer: bool
+    address: str
+
+    def __str__(self) -> str:
+        return self.url or "this machine"
+
+    @property
+    def images(self) -> tuple[str, ...]:
+        return (REGISTRAR_IMAGE, BALANCER_IMAGE) if self.has_balancer else (REGISTRAR_IMAGE,)
+
+    @property
+    def must_rejoin(self) -> bool:
+        return self.member is not None and self.has_balancer and not self.member.settings
+
+
+def setup(checkout: Checkout, *, yes: bool) -> None:
+    targets = checkout.targets()
+    with contextlib.ExitStack() as stack:
+        engines = connect_all(targets.urls, stack)
+        machines = _machines(targets, engines)
+        local = stack.enter_context(connect(""))
+        wanted = own_images.find_or_build(local, platform_of(list(engines.values())))
+        balancers = [each.member for each in machines if each.member and each.member.settings]
+        edit = settings.Edit(settings.read_folder(checkout.folder / settings.LOCAL), balancers)
+        confirm([*edit.overwritten(), *_questions(machines, wanted)], yes=yes)
+        for name, image in wanted.items():
+            receivers = {str(each): each.engine for each in machines if name in each.images}
+            images.send(local, image["Id"], receivers, _SENT[name], name)
+        for machine in (each for each in machines if each.has_balancer):
+            settings.check(machine.engine, _SENT[BALANCER_IMAGE], edit.result_on(machine.member))
+        for machine in sorted(
+            machines, key=lambda each: (each.member is None or each.must_rejoin, not each.has_balancer)
+        ):
+            _bring_up(machine, machines, edit)
+        _warn_of_other_balancers(_members(machines))
+    say("done: the hosts are ready for `rosterctl deploy`")
+
+
+def _machines(targets: Targets, engines: Mapping[str, Engine]) -> list[_Machine]:
+    found = {url: member_at(url, engine) for url, engine in engines.items()}
+    members = [each for each in found.values() if each]
+    if len({each.engine.read(AGENT, str(config.KEY)) for each in members}) > 1:
+        raise Refused("these hosts are in different clusters: take some out of theirs with `rosterctl leave --on HOST`")
+    if members and not any(each.settings for each in members):
+        raise Refused(f"the balancer of {members[0].name} is on another host: name that one in x-rosterd.balancers")
+    machines = []
+    for url, member in found.items():
+        is_founder = not members and url == targets.hosts[0]
+        has_balancer = is_founder or url in targets.balancers or bool(member and member.settings)
+        machines.append(_Machine(url, engines[url], member, has_balancer, targets.addresses.get(url, "")))
+    return machines
+
+
+def _members(machines: Sequence[_Machine]) -> list[Host]:
+    return [each.member for each in machines if each.member]
+
+
+def _questions(machines: Sequence[_Machine], wanted: Mapping[str, Document]) -> Iterator[str]:
+    for machine in machines:
+        if machine.must_rejoin:
+            yield f"{machine} leaves the cluster for a moment, to join it again with a balancer"
+        for name in machine.images:  # a container has the name of its image
+            container = machine.engine.container(name)
+            running = machine.engine.image(container["Image"]) if container else None
+            if running and own_images.is_downgrade(running, wanted[name]):
+                before, after = own_images.title(running), own_images.title(wanted[name])
+                yield f"{name} on {machine} goes back from {before} to {after}"
+
+
+def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Edit) -> None:
+    engine = machine.engine
+    for name in machine.images:
+        engine.tag(_SENT[name], name)
+        engine.untag(_SENT[name])
+    options = ["--address", machine.address] if machine.address else []
+    if machine.member and not machine.must_rejoin:
+        _require(engine, "up", *options)
+        if machine.has_balancer:
+            edit.apply(machine.member)
+        return
+    if machine.has_balancer:
+        settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, edit.result_on(None))
+        options += ["--settings", settings.ON_HOST]
+    if members := _members(machines):
+        token = _require(balancer_among(members).engine, "token", *(["--balancer"] if machine.has_balancer else []))
+        if machine.must_rejoin:
+            _require(engine, "leave")
+        _require(engine, "join", "-", *options, text=token)
+    else:
+        _require(engine, "init", *options)
+    machine.member = member_at(machine.url, engine)
+
+
+def _warn_of_other_balancers(members: Sequence[Host]) -> None:
+    """A balancer that the Compose file does not name has not got the settings."""
+    _, output, _ = balancer_among(members).engine.execute(BALANCER, ["rosterd", "balancers", "--json"])
+    with contextlib.suppress(ValueError):
+        names = {each["node"] for each in json.loads(output)["balancers"]}
+        for name in sorted(names - {each.name for each in members}):
+            say(f"warning: the balancer {name} was left as it is: name its host in x-rosterd.balancers")
+
+
+def _require(engine: Engine, *arguments: str, text: str = "") -> str:
+    """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
+    names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
+    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names
+    done = subprocess.run(command, env=environ, input=text, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")
+    return done.stdout
+
+
+def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
+    """Run `rosterd-host` with the user's input and output. A new host first gets the images and the settings."""
+    if arguments[0] in ("init", "join", "restore") and "--help" not in arguments and not engine.container(AGENT):
+        with connect("") as local:
+            for name, image in own_images.find_or_build(local, engine.platform).items():
+                if not engine.image(name):
+                    images.send(local, image["Id"], {"the host": engine}, name, name)
+        if "--settings" not in arguments:
+            settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
+            arguments = [*arguments, "--settings", settings.ON_HOST]
+    return subprocess.call(["sh", str(SCRIPT), *arguments], env=_environ(engine))
+
+
+def _environ(engine: Engine) -> dict[str, str]:
+    of_this_machine = ("ROSTERD_BALANCER_IMAGE", "ROSTERD_REGISTRAR_IMAGE", "DOCKER_DEFAULT_PLATFORM")
+    return {name: value for name, value in engine.environ.items() if name not in of_this_machine} | {
+        "ROSTERD_REMOTE": "1"
+    }

@@ -1,0 +1,54 @@
+"""Messages and questions for the user, and Ctrl-C."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+from collections.abc import Sequence
+
+import click
+
+from rosterd_ctl.errors import Refused
+
+_INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def say(text: str) -> None:
+    with contextlib.suppress(OSError):  # the terminal may be gone, and an undo has to go on
+        sys.stderr.write(f"{harmless(text)}\n")
+
+
+def print_table(rows: Sequence[Sequence[str]]) -> None:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        click.echo(harmless("  ".join(map(str.ljust, row, widths)).rstrip()))
+
+
+def harmless(text: str) -> str:
+    """Return text from a host without the characters that control a terminal."""
+    return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)
+
+
+def confirm(changes: Sequence[str], *, yes: bool) -> None:
+    """Return if the user agrees to these changes. Raises Refused."""
+    for change in changes:
+        say(f"attention: {change}")
+    if yes or not changes:
+        return
+    if not sys.stdin.isatty():
+        raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")
+    if not click.confirm("Go on?", err=True):
+        raise Refused("nothing was changed")
+
+
+def interrupt_on_signals() -> None:
+    """Treat a closed terminal and a cancelled CI job like Ctrl-C, unless `nohup` says otherwise."""
+    for number in _INTERRUPTS:
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
+
+
+def ignore_interrupts() -> None:
+    for number in _INTERRUPTS:
+        signal.signal(number, signal.SIG_IGN)

@@ -1,0 +1,164 @@
+"""A Docker engine, through its API and through the command `docker`."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import os
+import subprocess
+import tarfile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, TypeVar
+
+import docker
+from docker.errors import APIError, DockerException, NotFound
+from docker.utils import kwargs_from_env, parse_repository_tag
+from urllib3.exceptions import HTTPError
+
+from rosterd_ctl import ssh
+from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.project import Document
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
+"""What any call to an engine may raise."""
+
+TIMEOUT_S: Final = 120
+
+
+@dataclass(frozen=True, slots=True)
+class Engine:
+    """`environ` makes the command `docker` use it."""
+
+    api: docker.APIClient
+    environ: Mapping[str, str]
+
+    @property
+    def platform(self) -> str:
+        return f"linux/{self.api.version()['Arch']}"
+
+    def inspect_image(self, name: str) -> Document:
+        return dict(self.api.inspect_image(name))  # type: ignore[no-untyped-call]
+
+    def image(self, name: str) -> Document | None:
+        try:
+            return self.inspect_image(name)
+        except NotFound:
+            return None
+
+    def container(self, name: str) -> Document | None:
+        try:
+            return dict(self.api.inspect_container(name))
+        except NotFound:
+            return None
+
+    def tag(self, image: str, name: str) -> None:
+        repository, tag = parse_repository_tag(name)
+        self.api.tag(image, repository, tag, force=True)
+
+    def untag(self, name: str) -> None:
+        """Remove a name, and with its last name the image, unless a container has that."""
+        with contextlib.suppress(APIError):
+            self.api.remove_image(name)
+
+    def archive(self, container: str, path: str) -> bytes | None:
+        try:
+            return b"".join(self.api.get_archive(container, path)[0])
+        except NotFound:
+            return None
+
+    def read(self, container: str, path: str) -> bytes | None:
+        """Return a file of a container, which need not run."""
+        archive = self.archive(container, path)
+        return None if archive is None else next(iter(files_in(archive).values()), None)
+
+    def execute(self, container: str, command: Sequence[str]) -> tuple[int, str, str]:
+        """Run a command in a container, and return its exit code, output and errors."""
+        process = self.api.exec_create(container, list(command))["Id"]
+        output, errors = (each or b"" for each in self.api.exec_start(process, demux=True))
+        exit_code = self.api.exec_inspect(process)["ExitCode"]
+        return exit_code, output.decode(errors="replace"), errors.decode(errors="replace")
+
+    @contextlib.contextmanager
+    def mounted(self, image: str, folder: str) -> Iterator[str]:
+        """Yield a container that never runs, and has a folder of the host at the same path."""
+        config = self.api.create_host_config(binds=[f"{folder}:{folder}"], network_mode="none", userns_mode="host")
+        container = self.api.create_container(image, host_config=config)["Id"]
+        try:
+            yield container
+        finally:
+            self.api.remove_container(container, force=True)
+
+
+@contextlib.contextmanager
+def connect(url: str) -> Iterator[Engine]:
+    """Connect to a URL, to a context by its name, or without either to the engine that `docker` uses."""
+    with contextlib.ExitStack() as stack:
+        environ = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
+        environ |= {"DOCKER_HOST": url} if "://" in url else _variables_of_context(url)
+        if environ["DOCKER_HOST"].startswith("ssh://"):
+            environ["DOCKER_HOST"] = f"unix://{stack.enter_context(ssh.engine_socket(environ['DOCKER_HOST']))}"
+        if environ["DOCKER_HOST"].startswith("unix://"):
+            environ |= {"DOCKER_TLS_VERIFY": "", "DOCKER_CERT_PATH": ""}
+        try:
+            api = docker.APIClient(timeout=TIMEOUT_S, **kwargs_from_env(environ))
+        except DockerException as error:
+            where = url or "this machine"
+            raise Refused(f"Docker does not respond at {where}: see that `docker ps` works there ({error})") from None
+        # The SDK keeps a connection for each URL, and sshd allows ten sessions.
+        api.headers["Connection"] = "close"
+        yield Engine(stack.enter_context(api), environ)
+
+
+def _variables_of_context(name: str) -> dict[str, str]:
+    found = run(["docker", "context", "inspect", "--", *filter(None, [name])])
+    if found.returncode:
+        raise Refused(f"{name} is no host: write ssh://{name}, or the name of a Docker context")
+    (context,) = json.loads(found.stdout)
+    variables = {"DOCKER_HOST": context["Endpoints"]["docker"]["Host"]}
+    certificates = Path(context["Storage"]["TLSPath"], "docker")
+    if certificates.is_dir():
+        variables |= {"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}
+    return variables
+
+
+def run(
+    command: Sequence[str], environ: Mapping[str, str] | None = None, text: str = "", folder: Path | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run a program to its end, with `text` as its input."""
+    try:
+        return subprocess.run(
+            command, env=environ, input=text, cwd=folder, capture_output=True, errors="replace", check=False
+        )
+    except FileNotFoundError:
+        raise Refused(f"this machine lacks the command `{command[0]}`: install it") from None
+
+
+def files_in(archive: bytes) -> dict[str, bytes]:
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        return {each.name: file.read() for each in tar if each.isfile() and (file := tar.extractfile(each))}
+
+
+def in_parallel(job: Callable[[T], R], items: Iterable[T]) -> list[R]:
+    """Raise the first error, but only once all jobs have ended."""
+    with ThreadPoolExecutor(32) as pool:
+        futures = [pool.submit(job, each) for each in items]
+    return [each.result() for each in futures]
+
+
+def cause_of(error: BaseException) -> str:
+    if isinstance(error, CtlError):
+        return str(error)
+    if isinstance(error, APIError):
+        return f"Docker says: {error.explanation}"
+    if isinstance(error, KeyboardInterrupt):
+        return "interrupted"
+    if isinstance(error, OSError) and error.filename:
+        return f"{error.filename}: {error.strerror}"
+    return f"the connection to a host is lost ({error})"

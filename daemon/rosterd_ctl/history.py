@@ -1,0 +1,134 @@
+"""A project's numbered releases, and where its data lies. Pure.
+
+Each host of the project keeps a copy, which only root can read: the definitions have secrets.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Final
+
+from pydantic import TypeAdapter
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project import Project
+
+VERSION: Final = 1
+RESTORABLE: Final = 5
+"""So many kept releases have their definitions, images and files."""
+
+
+class Outcome(StrEnum):
+    UNFINISHED = "unfinished"
+    """It is running, or its run has died. The next run undoes it."""
+    FINISHING = "finishing"
+    """The same, but everything has passed. The next run keeps it."""
+    KEPT = "kept"
+    UNDONE = "undone"
+    PARTIAL = "partial"
+    """Some services run it and others do not, since a second failure came during its end."""
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """`project` is all that runs once it is kept, and `replaced` the sites and workers that get new containers."""
+
+    number: int
+    time: str
+    person: str
+    commit: str
+    images: dict[str, str]
+    outcome: Outcome = Outcome.UNFINISHED
+    rollback_to: int | None = None
+    project: Project | None = None
+    replaced: tuple[str, ...] = ()
+    removed: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """Where a project lives, by the hosts' names in the cluster. It outlasts the containers."""
+
+    first_host: str = ""
+    urls: dict[str, str] = field(default_factory=dict)
+    data_hosts: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The hosts of each service with data."""
+    paths: dict[str, dict[str, str]] = field(default_factory=dict)
+    """For each host, the path of each relative source that may be written."""
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """`serial` rises with each change, since a host that was down has an older copy."""
+
+    version: int = VERSION
+    serial: int = 0
+    layout: Layout = field(default_factory=Layout)
+    releases: tuple[Release, ...] = ()
+
+    @property
+    def next_number(self) -> int:
+        return len(self.releases) + 1
+
+    @property
+    def kept(self) -> list[Release]:
+        return [each for each in self.releases if each.outcome is Outcome.KEPT]
+
+    @property
+    def current(self) -> Project | None:
+        """What should be running."""
+        return self.kept[-1].project if self.kept else None
+
+    @property
+    def unfinished(self) -> Release | None:
+        is_open = self.releases and self.releases[-1].outcome in (Outcome.UNFINISHED, Outcome.FINISHING)
+        return self.releases[-1] if is_open else None
+
+    def begun(self, release: Release, layout: Layout) -> History:
+        return replace(self, serial=self.serial + 1, layout=layout, releases=(*self.releases, release))
+
+    def with_outcome(self, outcome: Outcome) -> History:
+        """Set the outcome of the last release, and forget the definitions that nothing can return to."""
+        changed = replace(self, releases=(*self.releases[:-1], replace(self.releases[-1], outcome=outcome)))
+        needed = [*changed.kept[-RESTORABLE:], changed.unfinished]
+        releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)
+        return replace(self, serial=self.serial + 1, releases=releases)
+
+    def rollback_target(self, number: int | None) -> tuple[Release, Project]:
+        """Return a release, or else the kept one before the one that runs. Raises Refused."""
+        restorable = {each.number: (each, each.project) for each in self.kept if each.project}
+        if number is None:
+            ran = [each.number for each in self.releases if each.outcome in (Outcome.KEPT, Outcome.PARTIAL)]
+            earlier = [each for each in ran[:-1] if each in restorable]
+            if not earlier:
+                raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
+            number = earlier[-1]
+        if number not in restorable:
+            choice = ", ".join(map(str, restorable)) or "none"
+            raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
+        return restorable[number]
+
+
+_FORMAT: Final = TypeAdapter(History)
+
+
+def text_of(history: History) -> str:
+    return _FORMAT.dump_json(history, indent=1).decode()
+
+
+def history_in(content: bytes, where: str) -> History:
+    """Raises Refused. The message never quotes the content."""
+    try:
+        fields = json.loads(content)
+        if fields["version"] > VERSION:
+            raise Refused(f"{where} was written by a newer rosterctl: upgrade yours")
+        return _FORMAT.validate_python(fields)
+    except (ValueError, LookupError, TypeError):
+        raise Refused(f"{where} is damaged: copy it from another host of the project, or move it away") from None
+
+
+def newest(copies: Iterable[History]) -> History:
+    return max(copies, key=lambda each: each.serial)

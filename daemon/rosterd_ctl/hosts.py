@@ -1,0 +1,183 @@
+"""The hosts of a project: connects to them, and reads what they have."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import posixpath
+import sys
+import tarfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from docker.utils import decode_json_header
+
+from rosterd_ctl import history
+from rosterd_ctl.console import say
+from rosterd_ctl.engine import Engine, connect, in_parallel
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.history import History
+from rosterd_ctl.images import fingerprint_of
+from rosterd_ctl.project import Storage
+from rosterd_ctl.running import (
+    PROJECT,
+    ROOT,
+    SERVICE,
+    Container,
+    HostState,
+    container_in,
+    environment_in,
+    folder_of,
+    neighbour_in,
+)
+from rosterd_ctl.sources import SEEDED_AT
+from rosterd_node.hosts import config
+from rosterd_node.registrar.guard import HISTORY
+
+AGENT: Final = "rosterd-agent"
+BALANCER: Final = "rosterd-balancer"
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Host:
+    """A member of a cluster. `settings` is the folder of its balancer, and `image` the registrar's."""
+
+    url: str
+    engine: Engine
+    name: str
+    address: str
+    settings: str
+    image: str
+
+    def containers(self, project: str, service: str = "") -> list[Container]:
+        labels = [f"{PROJECT}={project}", "com.docker.compose.oneoff=False"]
+        if service:
+            labels.append(f"{SERVICE}={service}")
+        listed = self.engine.api.containers(all=True, filters={"label": labels})
+        inspected = (self.engine.container(each["Id"]) for each in listed)
+        return [container_in(each) for each in inspected if each]
+
+    def survey(self, project: str) -> tuple[HostState, History]:
+        engine, path = self.engine, f"{folder_of(project)}/{HISTORY}"
+        containers = self.containers(project)
+        with engine.mounted(self.image, ROOT) as window:
+            stored = engine.read(window, path)
+            own = History() if stored is None else history.history_in(stored, f"{path} on {self.name}")
+            paths = {mount.source for each in containers for mount in each.mounts.values()}
+            paths.update(own.layout.paths.get(self.name, {}).values())
+            seeded = [each for each in paths if each.startswith(f"{folder_of(project)}/{Storage.SEEDED}/")]
+            untouched = frozenset(each for each in seeded if self._changed_at(window, each) in (SEEDED_AT, None))
+        images = {each: found for each in {one.image_id for one in containers} if (found := engine.image(each))}
+        everything = map(neighbour_in, engine.api.containers(all=True))
+        state = HostState(
+            name=self.name,
+            url=self.url,
+            address=self.address,
+            has_balancer=bool(self.settings),
+            containers=tuple(containers),
+            neighbours=tuple(each for each in everything if each.labels.get(PROJECT) != project),
+            fingerprints={key: fingerprint_of(each) for key, each in images.items()},
+            image_environments={key: environment_in(each) for key, each in images.items()},
+            volumes={each["Name"]: each for each in engine.api.volumes()["Volumes"] or ()},
+            networks={each["Name"]: each for each in engine.api.networks()},
+            untouched=untouched,
+        )
+        return state, own
+
+    def shipped(self, path: str) -> bytes | None:
+        """Return the archive of files that have travelled here."""
+        with self.engine.mounted(self.image, ROOT) as window:
+            return self.engine.archive(window, path) if self._is_whole(window, path) else None
+
+    def ship(self, path: str, archive: bytes) -> None:
+        """Unpack an archive, unless that was done before: an app may have written to it since."""
+        folder = posixpath.dirname(path)
+        with self.engine.mounted(self.image, folder) as window:
+            if self._is_whole(window, path):
+                return
+            marked = io.BytesIO(archive)
+            with tarfile.open(fileobj=marked, mode="a") as tar:
+                tar.addfile(tarfile.TarInfo(f"{posixpath.basename(path)}.whole"))
+            self.engine.api.put_archive(window, folder, marked.getvalue())
+
+    def last_lines(self, container: str) -> str:
+        lines = self.engine.api.logs(container, tail=30).decode(errors="replace").splitlines()
+        return "\n".join(f"  | {line}" for line in lines or ["(none)"])
+
+    def _is_whole(self, window: str, path: str) -> bool:
+        return self.engine.read(window, f"{path}.whole") is not None
+
+    def _changed_at(self, window: str, path: str) -> float | None:
+        """The SDK has no call for the status of a file alone, and this one may be a large database."""
+        api = self.engine.api
+        url = f"{api.base_url}/v{api.api_version}/containers/{window}/archive"
+        response = api.head(url, params={"path": path}, timeout=api.timeout)
+        if response.status_code == 404:
+            return None
+        response.raise_for_status()
+        status = decode_json_header(response.headers["X-Docker-Container-Path-Stat"])
+        return datetime.fromisoformat(status["mtime"]).timestamp()
+
+
+def connect_all(urls: Sequence[str], stack: contextlib.ExitStack) -> dict[str, Engine]:
+    def connected(url: str) -> Engine:
+        return stack.enter_context(connect(url))
+
+    may_ask_for_passwords = sys.stdin.isatty()
+    engines = map(connected, urls) if may_ask_for_passwords else in_parallel(connected, urls)
+    return dict(zip(urls, engines, strict=True))
+
+
+def member_at(url: str, engine: Engine) -> Host | None:
+    agent = engine.container(AGENT)
+    stored = agent and engine.read(AGENT, str(config.CONFIG))
+    if not agent or not stored:
+        return None
+    fields = json.loads(stored)
+    return Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
+
+
+def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
+    """Connect to hosts that have to be in the cluster. Raises Refused."""
+    hosts: dict[str, Host] = {}
+    engines = connect_all(urls, stack)
+    for url, host in zip(urls, in_parallel(lambda url: member_at(url, engines[url]), urls), strict=True):
+        if host is None:
+            raise Refused(f"{url or 'this machine'} is in no cluster: run `rosterctl setup`")
+        if host.name in hosts:
+            raise Refused(f"{hosts[host.name].url} and {url} are both the host {host.name}: write it in one way")
+        hosts[host.name] = host
+    return list(hosts.values())
+
+
+def reachable(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
+    """Connect to those members that respond. The status and the logs are needed most while a host is down."""
+    hosts, errors = [], []
+    for url in urls:
+        try:
+            hosts += members([url], stack)
+        except Refused as error:
+            errors.append(error)
+    if not hosts:
+        raise errors[0]
+    for each in errors:
+        say(f"warning: {each}")
+    return hosts
+
+
+def balancer_among(hosts: Sequence[Host]) -> Host:
+    for host in hosts:
+        container = host.engine.container(BALANCER) if host.settings else None
+        if container and container["State"]["Running"]:
+            return host
+    raise Refused("no balancer runs on these hosts: name its host in x-rosterd.balancers, or run `rosterctl setup`")
+
+
+def platform_of(engines: Sequence[Engine]) -> str:
+    platforms = {each.platform for each in engines}
+    if len(platforms) > 1:
+        raise Refused(f"all hosts run one image, but they have {' and '.join(sorted(platforms))}: use one kind")
+    return platforms.pop()

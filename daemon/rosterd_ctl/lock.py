@@ -1,0 +1,129 @@
+"""A project's lock on one host. It is the container of `rosterd_node.registrar.guard`, which has the protocol."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from dataclasses import asdict
+from typing import IO, Final, cast
+
+from docker.errors import APIError
+
+from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hosts import Host
+from rosterd_ctl.running import folder_of
+from rosterd_ctl.ssh import ENGINE_SOCKET
+from rosterd_node.registrar import guard
+from rosterd_node.registrar.swap import Swap
+
+OWNER: Final = "org.rosterd.owner"
+SIGN_OF_LIFE_S: Final = 2.0
+FREED_WITHIN_S: Final = 10.0
+"""The guard of a run that has just ended may still be at work."""
+
+
+class Lock:
+    def __init__(self, host: Host, process: subprocess.Popen[bytes]) -> None:
+        self.host = host
+        self._input, self._output = cast("IO[bytes]", process.stdin), cast("IO[bytes]", process.stdout)
+        self._speaking = threading.RLock()
+        self._swaps: dict[str, Swap] = {}
+
+    def tell(self, **message: object) -> None:
+        """Raises CtlError if the lock is lost."""
+        with self._speaking:
+            with contextlib.suppress(BrokenPipeError):
+                self._input.write(f"{json.dumps(message)}\n".encode())
+                self._input.flush()
+            if complaint := self.await_answer():
+                raise CtlError(f"the lock on {self.host.name} is lost: {complaint}")
+
+    def await_answer(self) -> str:
+        """Return nothing, or the last words of a guard that has ended."""
+        last = "the connection has ended"
+        for line in self._output:
+            if line.strip() == guard.OK.encode():
+                return ""
+            if line.strip() and b"--help" not in line:
+                last = line.decode(errors="replace").strip()
+        return last
+
+    def guard(self, service: str, swap: Swap | None) -> None:
+        """Have the host revert a swap if this run dies; with None, no longer."""
+        with self._speaking:
+            self._swaps.pop(service, None)
+            if swap and swap.old:
+                self._swaps[service] = swap
+            self.tell(swaps=[asdict(each) for each in self._swaps.values()])
+
+    def show_life(self, until: threading.Event) -> None:
+        with contextlib.suppress(CtlError, ValueError):  # the release's next message finds it lost, or it is closed
+            while not until.wait(SIGN_OF_LIFE_S):
+                self.tell()
+
+    def close(self) -> None:
+        with contextlib.suppress(BrokenPipeError):
+            self._input.close()
+
+
+@contextlib.contextmanager
+def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
+    """Raises Refused."""
+    name, folder = f"rosterd-lock-{project}", folder_of(project)
+    _await_free(host, name, project)
+    command = ["docker", "run", "--interactive", f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
+    command += ["--network=none", "--userns=host", "--cap-drop=ALL", "--cap-add=DAC_OVERRIDE", "--log-driver=none"]
+    command += [
+        "--security-opt=label=disable",
+        f"--volume={ENGINE_SOCKET}:{ENGINE_SOCKET}",
+        f"--volume={folder}:{folder}",
+    ]
+    command += ["--stop-signal=KILL", "--entrypoint=python", host.image, "-m", guard.__name__, folder]
+    with subprocess.Popen(
+        command,
+        env=host.engine.environ,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+    ) as process:
+        lock, is_over = Lock(host, process), threading.Event()
+        try:
+            if complaint := lock.await_answer():
+                raise _refusal(host, name, complaint)
+            threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
+            yield lock
+        finally:
+            is_over.set()
+            lock.close()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(FREED_WITHIN_S)
+            process.kill()
+
+
+def _await_free(host: Host, name: str, project: str) -> None:
+    give_up_at = time.monotonic() + FREED_WITHIN_S
+    while container := host.engine.container(name):
+        if time.monotonic() < give_up_at:
+            time.sleep(0.2)
+        elif container["State"]["Running"]:
+            raise Refused(
+                f"{project} is being released by {container['Config']['Labels'].get(OWNER)}: wait for the end. "
+                f"A run that has died loses its lock within {guard.SILENCE_S:g} s"
+            )
+        else:  # its run has died between creating and starting it
+            host.engine.api.remove_container(container["Id"])
+
+
+def _refusal(host: Host, name: str, complaint: str) -> Refused:
+    if "already in use" in complaint:
+        return Refused("another release of this project has just begun: wait for its end")
+    with contextlib.suppress(APIError):
+        host.engine.api.remove_container(name, force=True)
+    if "No module named" in complaint:
+        return Refused(f"rosterd on {host.name} is older than rosterctl: run `rosterctl setup`")
+    return Refused(f"cannot take the lock on {host.name}: {complaint}")

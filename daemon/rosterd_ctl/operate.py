@@ -1,0 +1,80 @@
+"""The commands between releases: history, passwords, and those of the balancer."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from rosterd_ctl import history, settings
+from rosterd_ctl.checkout import Checkout, Targets
+from rosterd_ctl.console import confirm, print_table, say
+from rosterd_ctl.engine import in_parallel
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.history import Release
+from rosterd_ctl.hosts import BALANCER, balancer_among, members, reachable
+from rosterd_ctl.plan import drift
+
+
+def show_history(targets: Targets, *, as_json: bool) -> None:
+    with contextlib.ExitStack() as stack:
+        found = in_parallel(lambda host: host.survey(targets.project), reachable(targets.urls, stack))
+    releases = history.newest(copy for _, copy in found).releases
+    if as_json:
+        public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to")
+        click.echo(
+            json.dumps({"releases": [{key: getattr(each, key) for key in public} for each in releases]}, indent=2)
+        )
+    else:
+        print_table([("RELEASE", "TIME", "PERSON", "COMMIT", "OUTCOME", "IMAGES"), *map(_row_of, releases)])
+
+
+def _row_of(release: Release) -> tuple[str, ...]:
+    outcome = str(release.outcome)
+    if release.rollback_to:
+        outcome += f" (back to {release.rollback_to})"
+    images = ", ".join(dict.fromkeys(release.images.values()))
+    return str(release.number), release.time, release.person, release.commit or "-", outcome, images
+
+
+def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
+    """Run a command of `rosterd`. The status also answers for the project's workers and databases."""
+    with contextlib.ExitStack() as stack:
+        hosts = reachable(targets.urls, stack)
+        terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
+        command = ["docker", "exec", "--interactive", *terminal, BALANCER, "rosterd", *arguments]
+        exit_code = subprocess.call(command, env=balancer_among(hosts).engine.environ)
+        if arguments[0] != "status" or not targets.name:
+            return exit_code
+        found = in_parallel(lambda host: host.survey(targets.project), hosts)
+    problems = list(drift([state for state, _ in found], history.newest(copy for _, copy in found)))
+    for problem in problems:
+        say(f"warning: {problem}")
+    return exit_code or int(bool(problems))
+
+
+def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> None:
+    """Change a file of `rosterd/`, here and on every balancer."""
+    folder = checkout.folder / settings.LOCAL
+    if not file.resolve().is_relative_to(folder.resolve()):
+        raise Refused(f"the balancers get only the files in {folder}: name one there, such as {settings.LOCAL}/users")
+    name = file.resolve().relative_to(folder.resolve()).as_posix()
+    with contextlib.ExitStack() as stack:
+        hosts = members(checkout.targets().urls, stack)
+        balancers, first = [each for each in hosts if each.settings], balancer_among(hosts)
+        before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
+        confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=yes)
+        if sys.stdin.isatty():
+            password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True).encode()
+        else:
+            password = sys.stdin.buffer.read()
+        after = settings.with_password(first, before, user, password)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(after)
+        in_parallel(settings.Edit({name: after}, balancers).apply, balancers)
+    say(f"done: set the password of {user} in {file}")

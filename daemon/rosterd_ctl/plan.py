@@ -1,0 +1,294 @@
+"""From a project and what runs to the steps of a release. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+
+from rosterd_ctl import checks
+from rosterd_ctl.definitions import Definitions
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.history import History
+from rosterd_ctl.placement import place, shipped_path
+from rosterd_ctl.project import Kind, Project, Service, Storage
+from rosterd_ctl.running import CONFIG_HASH, DIGEST, Container, HostState
+
+
+class Action(Enum):
+    START = "start"
+    RESUME = "start its stopped container"
+    MIGRATE = "run once"
+    SWITCH = "switch"
+    REPLACE = "stop, and replace"
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    action: Action
+    service: Service
+    replicas: Mapping[str, int]
+    """By the name of the host."""
+
+    def __str__(self) -> str:
+        if self.action is Action.SWITCH and self.service.why_stopped_first:
+            return f"stop first, and hold requests, since {self.service.why_stopped_first}"
+        return self.action.value
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What the user asks for. `urls` are the project's hosts, and `named` the services on the command line."""
+
+    project: Project
+    urls: Sequence[str]
+    named: Collection[str] = ()
+    is_rollback: bool = False
+    runs_migrations: bool = True
+    inactive: Collection[str] = ()
+    """Services of the file that are left alone, since their profile is not on."""
+    config_hashes: Mapping[str, str] = field(default_factory=dict)
+    """What plain Compose would label each service's containers with."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """`result` is the project that runs afterwards. `left` says why each service without a step has none."""
+
+    wanted: Definitions
+    result: Project
+    steps: Sequence[Step]
+    removed: Sequence[str]
+    left: Mapping[str, str]
+    behind: Sequence[str]
+    """Those of them that differ from the file."""
+    notes: Sequence[str]
+    questions: Sequence[str]
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.steps and not self.removed
+
+    def rows(self) -> Iterator[tuple[str, ...]]:
+        """Yield each service with its kind, its hosts, and what happens to it."""
+        happenings = {step.service.name: str(step) for step in self.steps} | dict(self.left)
+        for name, happening in happenings.items():
+            hosts = ", ".join(host.name for host in self.wanted.placement.hosts[name])
+            yield name, self.wanted.project.services[name].kind, hosts, happening
+        for name in self.removed:
+            yield name, "-", "-", "stop, and keep its volumes"
+
+
+def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
+    """Raises Refused, with all obstacles."""
+    return _Planner(request, hosts, history).plan()
+
+
+class _Planner:
+    def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
+        self._request, self._hosts, self._history = request, hosts, history
+        self._released = history.current or Project(request.project.name, {})
+        self._project = request.project
+        if request.is_rollback:
+            either = (*self._project.services.values(), *self._released.services.values())
+            data = {each.name for each in either if each.kind is Kind.DATA} & self._released.services.keys()
+            self._project = self._project.with_services_of(self._released, data)
+        self._services = self._project.services
+        self._wanted = Definitions(self._project, place(self._project, request.urls, hosts, history.layout))
+        self._placed = self._wanted.placement.hosts
+
+    def plan(self) -> Plan:
+        steps = self._steps()
+        created = [step.service for step in steps if step.action is not Action.RESUME]
+        self._refuse_obstacles(created)
+        removed = self._removed()
+        untouched = [each for each in self._services.values() if each not in created]
+        behind = {each.name for each in untouched if not self._is_current(each)}
+        others = self._released.services.keys() - self._services.keys() - set(removed)
+        still_there = {name for name in others if any(host.of(name) for host in self._hosts)}
+        stepped = {step.service.name for step in steps}
+        return Plan(
+            wanted=self._wanted,
+            result=self._project.with_services_of(self._released, behind | still_there),
+            steps=steps,
+            removed=removed,
+            left={each.name: self._why_left(each) for each in untouched if each.name not in stepped},
+            behind=[] if self._request.is_rollback else sorted(behind - stepped),
+            notes=list(dict.fromkeys(self._notes(created))),
+            questions=list(dict.fromkeys(self._questions(created, removed))),
+        )
+
+    # --- what differs ----------------------------------------------------------------------------------------------
+
+    def _is_missing(self, service: Service) -> bool:
+        if service.kind is Kind.MIGRATION:
+            return False
+        return not all(host.running(service.name) for host in self._placed[service.name])
+
+    def _is_current(self, service: Service) -> bool:
+        if service.kind is Kind.MIGRATION:
+            return self._has_run(service)
+        for host in self._hosts:
+            running = host.running(service.name)
+            if len(running) != self._replicas(service, host):
+                return False
+            if not all(self._matches(each, service, host) for each in running):
+                return False
+        return True
+
+    def _has_run(self, migration: Service) -> bool:
+        if released := self._released.services.get(migration.name):
+            return released.version == migration.version
+        (host,) = self._placed[migration.name]
+        completed = [each for each in host.of(migration.name) if not each.is_running and each.exit_code == 0]
+        return any(self._matches(each, migration, host) for each in completed)
+
+    def _matches(self, container: Container, service: Service, host: HostState) -> bool:
+        if container.release is None:
+            has_image = host.fingerprints.get(container.image_id) == service.image.fingerprint
+            has_shipped_files = any(mount.storage is Storage.SHIPPED for mount in service.mounts)
+            has_definition = container.labels.get(CONFIG_HASH, "") == self._request.config_hashes.get(service.name)
+            return has_image and has_definition and not has_shipped_files
+        has_passed = service.kind is Kind.DATA or any(each.number == container.release for each in self._history.kept)
+        return has_passed and container.labels.get(DIGEST) == self._wanted.digest(service, host)
+
+    def _replicas(self, service: Service, host: HostState) -> int:
+        """Without a number in the file, a service that was scaled by hand keeps its size."""
+        if host not in self._placed[service.name]:
+            return 0
+        if service.kind is Kind.MIGRATION or service.fixed_ports or "container_name" in service.definition:
+            return 1
+        released = self._released.services.get(service.name)
+        if service.replicas or (released and released.replicas):
+            return service.replicas or 1
+        versions = Counter((each.release, each.image_id) for each in host.running(service.name))
+        return max(versions.values(), default=1)
+
+    def _removed(self) -> list[str]:
+        if self._request.named:
+            return []
+        present = {each.service for host in self._hosts for each in host.containers}
+        if self._request.is_rollback:
+            present &= self._released.services.keys()
+        return sorted(present - self._services.keys() - set(self._request.inactive))
+
+    # --- the steps -------------------------------------------------------------------------------------------------
+
+    def _steps(self) -> list[Step]:
+        """Go through the kinds in their order. A service comes after its migrations and its missing dependencies."""
+        steps: dict[str, Step] = {}
+
+        def add(service: Service) -> None:
+            if service.name in steps:
+                return
+            for needed in self._prerequisites(service):
+                add(needed)
+            replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
+            steps[service.name] = Step(self._action(service), service, replicas)
+
+        due = [each for kind in Kind for each in self._services.values() if each.kind is kind and self._is_due(each)]
+        migrations = [one for each in due for one in self._prerequisites(each) if one.kind is Kind.MIGRATION]
+        for service in (*(each for each in due if each.kind is Kind.DATA), *migrations, *due):
+            add(service)
+        return list(steps.values())
+
+    def _prerequisites(self, service: Service) -> Iterator[Service]:
+        for needed in (self._services[name] for name in service.needs if name in self._services):
+            is_run = needed.kind is Kind.MIGRATION and self._request.runs_migrations
+            if is_run or self._is_missing(needed):
+                yield needed
+            else:
+                yield from filter(self._is_missing, self._prerequisites(needed))
+
+    def _is_due(self, service: Service) -> bool:
+        named = self._request.named
+        if named and service.name not in named:
+            return False
+        if service.kind is Kind.MIGRATION:
+            return self._request.runs_migrations and (bool(named) or not self._is_current(service))
+        if service.kind is Kind.DATA and not named:
+            return self._is_missing(service)
+        return not self._is_current(service)
+
+    def _action(self, service: Service) -> Action:
+        if service.kind is Kind.MIGRATION:
+            return Action.MIGRATE
+        is_protected = service.kind is Kind.DATA and service.name not in self._request.named
+        if is_protected and any(host.of(service.name) for host in self._hosts):
+            if not all(host.of(service.name) for host in self._placed[service.name]):
+                raise Refused(f"{service.name} has data, and new hosts: run `rosterctl deploy {service.name}` first")
+            return Action.RESUME
+        if not any(host.running(service.name) for host in self._hosts):
+            return Action.START
+        return Action.SWITCH if service.kind is Kind.SITE else Action.REPLACE
+
+    # --- what the user is told -------------------------------------------------------------------------------------
+
+    def _refuse_obstacles(self, created: Sequence[Service]) -> None:
+        names = {each.name for each in created}
+        obstacles: list[str] = []
+        for service in created:
+            obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
+            for host in self._placed[service.name]:
+                obstacles += (
+                    f"{service.name}: {each}" for each in checks.obstacles(self._wanted, service, host, names)
+                )
+        if obstacles:
+            raise Refused("\n".join(dict.fromkeys(obstacles)))
+
+    def _why_left(self, service: Service) -> str:
+        if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
+            return "left alone by a rollback"
+        if self._is_current(service):
+            return "unchanged"
+        return f"differs, and stays as it is: `rosterctl deploy {service.name}` applies the change"
+
+    def _notes(self, created: Sequence[Service]) -> Iterator[str]:
+        yield from drift(self._hosts, self._history)
+        for service in created:
+            yield from (f"{service.name}: {each}" for each in checks.label_warnings(self._project.name, service))
+        for service in self._services.values():
+            for host in self._placed[service.name]:
+                for mount, placed in zip(service.mounts, self._wanted.mounts(service, host), strict=True):
+                    where = f"{placed.source} on {host.name}"
+                    if mount.storage is Storage.DATA and service in created:
+                        yield f"the data in {mount.source} is at {where}"
+                    elif mount.storage is Storage.SEEDED and placed.source != shipped_path(self._project.name, mount):
+                        yield f"{mount.source} is not sent, since an app may have written {where}: to send it, add :ro"
+
+    def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
+        layout = self._history.layout
+        for service in created:
+            released = self._released.services.get(service.name)
+            changes = checks.questions(self._project.name, service, self._hosts, released)
+            yield from (f"{service.name}: {each}" for each in changes)
+            left = set(layout.data_hosts.get(service.name, ())) - {host.name for host in self._placed[service.name]}
+            if left and self._project.data_of(service):
+                yield f"{service.name} leaves {min(left)}, and its data there is not copied"
+        for name in removed:
+            yield f"{name} is not part of this release, and is stopped; its volumes stay"
+        for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
+            yield f"{name} has left the file and does not respond: its containers keep their version if it returns"
+
+
+def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    """Yield how the hosts differ from the last kept release, as after a `docker compose up` or a crash."""
+    if history.unfinished:
+        release = history.unfinished
+        yield f"release {release.number} by {release.person} is unfinished: if its run has died, deploy again"
+        return
+    if history.current is None:
+        return
+    kept = [each.number for each in history.kept]
+    for name, service in history.current.services.items():
+        running = [(host, each) for host in hosts for each in host.running(name)]
+        if not running and service.kind is not Kind.MIGRATION:
+            yield f"{name} is not running"
+        last_replaced = max((each.number for each in history.kept if name in each.replaced), default=None)
+        for host, container in running:
+            if container.status != "running" or container.health == "unhealthy":
+                state = "unhealthy" if container.status == "running" else container.status
+                yield f"{container.name} on {host.name} is {state}: see `rosterctl logs {name}`"
+            if last_replaced and container.release != last_replaced:
+                yield f"{container.name} on {host.name} is not of release {kept[-1]}: a deploy replaces it"

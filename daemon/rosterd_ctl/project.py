@@ -1,0 +1,263 @@
+"""A Compose project as a release sees it: sites, migrations, services with data, and workers. Pure.
+
+These values name no path of the machine that has read the project, so the history can keep them for a rollback.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Any, Final
+
+from rosterd_node.registrar.containers import Container
+from rosterd_node.registrar.labels import labels_of
+
+Document = dict[str, Any]
+"""A part of a Compose file, as `docker compose config` prints it."""
+
+COMPLETED: Final = "service_completed_successfully"
+
+RELEASE_IMAGES: Final = "rosterd.invalid/release"
+"""No registry can have this name, so Docker never pulls a stranger's image in the place of a missing one."""
+
+
+class Kind(StrEnum):
+    """In the order in which a release takes them."""
+
+    DATA = "data"
+    MIGRATION = "migration"
+    SITE = "site"
+    WORKER = "worker"
+
+
+class Storage(StrEnum):
+    VOLUME = "volume"
+    """A volume of Docker. Without a source it is anonymous."""
+    PATH = "path"
+    """An absolute path of the host."""
+    DATA = "data"
+    """A relative folder that a service may write, or something in it. It never leaves its host."""
+    SHIPPED = "shipped"
+    """A relative source that is only read. It travels with the release."""
+    SEEDED = "seeded"
+    """A relative file that a service may write. It travels until that has happened."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    storage: Storage
+    source: str
+    target: str
+    is_writable: bool = True
+    options: Document = field(default_factory=dict)
+    digest: str = ""
+    """Of the content that travels."""
+    is_secret: bool = False
+    has_local_content: bool = False
+
+    @property
+    def holds_data(self) -> bool:
+        return self.is_writable and not self.source.endswith(".sock")
+
+    @property
+    def store(self) -> tuple[Storage, str]:
+        """Equal for the mounts through which services share files."""
+        return self.storage, self.source
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """`name` is the one that plain Compose would run. `fingerprint` is the same on all engines, unlike the id."""
+
+    name: str
+    fingerprint: str
+    ports: tuple[int, ...] = ()
+    volumes: tuple[str, ...] = ()
+    labels: dict[str, str] = field(default_factory=dict)
+    is_built: bool = False
+    """By this project, so that no other one relies on its name."""
+
+    def __str__(self) -> str:
+        return f"{self.name.partition('@')[0]}@{self.fingerprint[:8]}"
+
+    def tag_in(self, project: str) -> str:
+        return f"{RELEASE_IMAGES}:{project}.{self.fingerprint}"
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """`definition` has the keys of the Compose file that the other fields do not replace."""
+
+    name: str
+    definition: Document
+    image: Image
+    mounts: tuple[Mount, ...] = ()
+    hosts: tuple[str, ...] = ()
+    """Its own `x-rosterd.hosts`."""
+    kind: Kind = Kind.WORKER
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return {**self.image.labels, **self.definition.get("labels", {})}
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {name: value for name, value in self.definition.get("environment", {}).items() if value is not None}
+
+    @property
+    def needs(self) -> dict[str, str]:
+        """The services that it depends on, each with its condition."""
+        return {name: each["condition"] for name, each in self.definition.get("depends_on", {}).items()}
+
+    @property
+    def attached_to(self) -> set[str]:
+        """The services whose very containers it uses: their network, processes or volumes."""
+        modes = (self.definition.get(key, "") for key in ("network_mode", "pid", "ipc"))
+        shared = {mode.removeprefix("service:") for mode in modes if mode.startswith("service:")}
+        return shared | {each.partition(":")[0] for each in self.definition.get("volumes_from", ())}
+
+    @property
+    def replicas(self) -> int | None:
+        """On each of its hosts; None if the file does not say."""
+        count: int | None = self.definition.get("scale", self.definition.get("deploy", {}).get("replicas"))
+        return count
+
+    @property
+    def version(self) -> object:
+        """Equal for the same service from any checkout."""
+        mounts = [(each.store, each.target, each.digest) for each in self.mounts]
+        return self.definition, self.image.fingerprint, mounts
+
+    @property
+    def offered_ports(self) -> tuple[int, ...]:
+        """As for the registrar: the TCP ports of the image, or else those of the file."""
+        exposed = (str(each).removesuffix("/tcp") for each in self.definition.get("expose", ()))
+        published = (each["target"] for each in self.definition.get("ports", ()) if each["protocol"] == "tcp")
+        return self.image.ports or tuple(sorted({*published, *(int(each) for each in exposed if each.isdigit())}))
+
+    @property
+    def fixed_ports(self) -> list[Port]:
+        published = (each for each in self.definition.get("ports", ()) if str(each.get("published")).isdigit())
+        ports = (Port(each.get("host_ip", ""), int(each["published"]), each["protocol"]) for each in published)
+        return [port for port in ports if port.number]
+
+    @property
+    def why_stopped_first(self) -> str:
+        """Why two versions of a site cannot run side by side; empty if they can."""
+        order = self.definition.get("deploy", {}).get("update_config", {}).get("order")
+        networks = self.definition.get("networks", {}).values()
+        written = [mount.target for mount in self.mounts if mount.holds_data]
+        if "container_name" in self.definition:
+            return "it has a container_name"
+        if self.fixed_ports:
+            return "it has a fixed port"
+        if any(each and each.keys() & {"ipv4_address", "ipv6_address"} for each in networks):
+            return "it has a fixed address"
+        if order == "stop-first":
+            return "its update_config says so"
+        if written and order != "start-first":
+            return f"it may write {written[0]} (if two copies may, set deploy.update_config.order: start-first)"
+        return ""
+
+    def connects_to(self, other: str) -> bool:
+        """Return whether it depends on a service, or has that name as a host in a variable."""
+        in_address = re.compile(rf"(@|//){re.escape(other)}(:\d+)?(/|$)|^{re.escape(other)}:\d+$")
+        for name, value in self.environment.items():
+            if in_address.search(value) or (value == other and "HOST" in name.upper()):
+                return True
+        return other in self.needs
+
+    def as_container(self, project: str) -> Container:
+        """Return what a registrar would see of it."""
+        of_compose = {"project": project, "service": self.name, "container-number": "1"}
+        labels = self.labels | {f"com.docker.compose.{key}": value for key, value in of_compose.items()}
+        mode = self.definition.get("network_mode", "")
+        return Container("0" * 64, f"{project}-{self.name}-1", labels, mark="0/0", network_mode=mode)
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """A published port of a host."""
+
+    address: str
+    number: int
+    protocol: str = "tcp"
+
+    def listens_at(self, address: str) -> bool:
+        return self.address in ("", "0.0.0.0", address)  # noqa: S104  it binds nothing
+
+    def collides_with(self, other: Port) -> bool:
+        is_same_port = (self.number, self.protocol) == (other.number, other.protocol)
+        return is_same_port and (self.listens_at(other.address) or other.listens_at(self.address))
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """`volumes` are by their names on the engine, and `networks` by their keys in the file."""
+
+    name: str
+    services: dict[str, Service]
+    volumes: Document = field(default_factory=dict)
+    networks: Document = field(default_factory=dict)
+
+    def with_services_of(self, other: Project, names: Collection[str]) -> Project:
+        """Return it with these services as another version of the project has them, or lacks them."""
+        own = {name: each for name, each in self.services.items() if name not in names}
+        taken = {name: each for name, each in other.services.items() if name in names}
+        return Project(self.name, own | taken, other.volumes | self.volumes, other.networks | self.networks)
+
+    def data_of(self, service: Service) -> list[Mount]:
+        """Return the mounts that tie a service to a host: it writes them, or reads what another one writes."""
+        written = {mount.store for each in self.services.values() for mount in each.mounts if mount.holds_data}
+        return [mount for mount in service.mounts if mount.store in written or mount.storage is Storage.DATA]
+
+
+def project_of(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
+    """Read Compose's resolved file, given the image and the mounts of each service."""
+    services = {name: _service(name, each, images[name], mounts[name]) for name, each in config["services"].items()}
+    kinds = _kinds(config, services)
+    return Project(
+        name=config["name"],
+        services={name: replace(each, kind=kinds[name]) for name, each in services.items()},
+        volumes={each["name"]: each | {"x-key": key} for key, each in config.get("volumes", {}).items()},
+        networks=config.get("networks", {}),
+    )
+
+
+def _service(name: str, config: Document, image: Image, mounts: list[Mount]) -> Service:
+    replaced = {"image", "build", "platform", "pull_policy", "secrets", "configs", "x-rosterd"}
+    only_for_reading = {"profiles", "develop", "env_file", "label_file"}
+    definition = {key: value for key, value in config.items() if key not in replaced | only_for_reading}
+    definition = {key: value for key, value in definition.items() if value is not None}
+    targets = {mount.target for mount in mounts}
+    definition["volumes"] = [each for each in config.get("volumes", ()) if each["type"] not in ("bind", "volume")]
+    targets.update(each["target"] for each in definition["volumes"])
+    targets.update(each.partition(":")[0] for each in config.get("tmpfs", ()))
+    of_image = [Mount(Storage.VOLUME, "", target) for target in image.volumes if target not in targets]
+    return Service(name, definition, image, (*mounts, *of_image), tuple(config.get("x-rosterd", {}).get("hosts", ())))
+
+
+def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]:
+    def origins(service: Service) -> set[object]:
+        build = config["services"][service.name].get("build")
+        if build is None:
+            return {service.image.fingerprint}
+        return {service.image.fingerprint, (build["context"], build.get("dockerfile"), build.get("dockerfile_inline"))}
+
+    awaited = {name for each in services.values() for name, condition in each.needs.items() if condition == COMPLETED}
+    sites = {name for name, each in services.items() if labels_of(each.as_container(config["name"]))} - awaited
+    of_sites = {origin for name in sites for origin in origins(services[name])}
+    kinds = {}
+    for name, service in services.items():
+        has_volume = any(mount.holds_data and mount.storage is not Storage.SEEDED for mount in service.mounts)
+        if name in awaited:
+            kinds[name] = Kind.MIGRATION
+        elif name in sites:
+            kinds[name] = Kind.SITE
+        elif has_volume and of_sites.isdisjoint(origins(service)):
+            kinds[name] = Kind.DATA
+        else:
+            kinds[name] = Kind.WORKER
+    return kinds

@@ -1,0 +1,141 @@
+"""The old and the new containers of one service, on all hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from rosterd_ctl import compose
+from rosterd_ctl.console import say
+from rosterd_ctl.engine import FAILURES, in_parallel
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.hosts import Host
+from rosterd_ctl.lock import Lock
+from rosterd_ctl.plan import Step
+from rosterd_ctl.project import Document, Kind
+from rosterd_ctl.running import Container, container_in
+from rosterd_node.registrar.swap import Swap, stop
+
+STEADY_S: Final = 10.0
+"""A container that has run for so long has not died at its start."""
+MAX_RETRIES: Final = 8
+"""With `restart: on-failure`, Docker would repeat a migration for ever."""
+
+
+class Replacement:
+    def __init__(self, project: str, step: Step, locks: Sequence[Lock]) -> None:
+        self.project, self.step, self.name, self._locks = project, step, step.service.name, locks
+        self._swaps: dict[Lock, Swap] = {}
+        self._is_swapped = False
+        self.is_committed = False
+        self.started_at: float | None = None
+
+    @property
+    def has_old(self) -> bool:
+        return any(swap.old for swap in self._swaps.values())
+
+    def involves(self, container: Container) -> bool:
+        """Return whether a container is an old one, or a new one that has been started."""
+        if any(container.id in swap.old for swap in self._swaps.values()):
+            return self._is_swapped
+        return self.started_at is not None and any(container.id in swap.new for swap in self._swaps.values())
+
+    def create(self, documents: Mapping[str, Document]) -> None:
+        """Create the new containers, without starting them."""
+
+        def create_on(lock: Lock) -> Swap:
+            host = lock.host
+            before = {each.id: each for each in host.containers(self.project, self.name)}
+            wanted = self.step.replicas.get(host.name, 0)
+            if wanted:
+                compose.create(host.engine, documents[host.name], self.name, len(before) + wanted)
+            new = [each.id for each in host.containers(self.project, self.name) if each.id not in before]
+            if len(new) != wanted:
+                raise CtlError(f"Compose has created {len(new)} of {wanted} containers of {self.name} on {host.name}")
+            return Swap.of(host.engine.api, [each.id for each in before.values() if each.is_running], new)
+
+        self._swaps = dict(zip(self._locks, in_parallel(create_on, self._locks), strict=True))
+
+    def adopt_stopped(self) -> None:
+        """Take the service's stopped containers for the new ones."""
+        for lock in self._locks:
+            containers = [each for each in lock.host.containers(self.project, self.name) if each.status != "created"]
+            newest_first = sorted(containers, key=lambda each: not each.is_running)
+            self._swaps[lock] = Swap(
+                {}, [each.id for each in newest_first[: self.step.replicas.get(lock.host.name, 0)]]
+            )
+
+    def start(self) -> None:
+        """Start the new containers beside the old ones."""
+        self.started_at = time.monotonic()
+        in_parallel(lambda lock: self._swaps[lock].start_new(lock.host.engine.api), self._locks)
+
+    def swap(self) -> None:
+        """Stop the old containers on all hosts, and then start the new ones."""
+        self._is_swapped = True
+        in_parallel(lambda lock: lock.guard(self.name, self._swaps[lock]), self._locks)
+        in_parallel(lambda lock: self._swaps[lock].stop_old(lock.host.engine.api), self._locks)
+        self.start()
+
+    def revert(self) -> None:
+        """Take a swap back. On a host that is out of reach, its guard does that."""
+
+        def remove_new(lock: Lock) -> None:
+            with contextlib.suppress(*FAILURES):
+                self._swaps[lock].remove_new(lock.host.engine.api)
+
+        def start_old(lock: Lock) -> None:
+            self._swaps[lock].revert(lock.host.engine.api)
+            lock.guard(self.name, None)
+
+        if self._is_swapped:
+            self._is_swapped = False
+            in_parallel(remove_new, self._locks)
+            in_parallel(start_old, self._locks)
+
+    def commit(self) -> None:
+        """Let a swap stand, whatever becomes of this run."""
+        if self._is_swapped:
+            self.is_committed = True
+            in_parallel(lambda lock: lock.guard(self.name, None), self._locks)
+
+    # --- how the new containers fare -------------------------------------------------------------------------------
+
+    def is_ready(self) -> bool:
+        """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died."""
+        is_ready = True
+        for host, container in self._new():
+            is_job = self.step.service.kind is Kind.WORKER and not self.has_old
+            if is_job and container.status == "exited" and container.exit_code == 0:
+                continue
+            if container.status != "running" or container.restarts:
+                raise self._failure(host, container, "has ended after its start")
+            if container.health == "unhealthy":
+                raise self._failure(host, container, "fails its HEALTHCHECK")
+            is_ready &= container.health != "starting"
+        return is_ready
+
+    def is_steady(self) -> bool:
+        return self.is_ready() and self.started_at is not None and time.monotonic() >= self.started_at + STEADY_S
+
+    def has_completed(self) -> bool:
+        """Return whether a migration has ended. Raises CtlError if it has failed."""
+        ((host, container),) = self._new()
+        if container.is_running and container.restarts < MAX_RETRIES:
+            return False
+        if container.is_running or container.exit_code:
+            stop(host.engine.api, container.id)
+            raise self._failure(host, container, f"has failed, with exit code {container.exit_code}")
+        return True
+
+    def _new(self) -> list[tuple[Host, Container]]:
+        found: list[tuple[Host, Container]] = []
+        for lock, swap in self._swaps.items():
+            found += ((lock.host, container_in(lock.host.engine.api.inspect_container(each))) for each in swap.new)
+        return found
+
+    def _failure(self, host: Host, container: Container, what: str) -> CtlError:
+        say(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}")
+        return CtlError(f"{self.name} {what}")

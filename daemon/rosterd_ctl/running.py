@@ -1,0 +1,125 @@
+"""What a host has of a project, as values. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from rosterd_ctl.project import Document, Mount, Port, Storage
+
+PROJECT: Final = "com.docker.compose.project"
+SERVICE: Final = "com.docker.compose.service"
+CONFIG_HASH: Final = "com.docker.compose.config-hash"
+RELEASE: Final = "org.rosterd.release"
+IMAGE: Final = "org.rosterd.image"
+DIGEST: Final = "org.rosterd.digest"
+
+ROOT: Final = "/var/lib/rosterctl"
+
+
+def folder_of(project: str) -> str:
+    """Return the folder of a host that has a project's history, shipped files and new data folders."""
+    return f"{ROOT}/projects/{project}"
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    id: str
+    name: str
+    labels: Mapping[str, str]
+    status: str = "running"
+    exit_code: int = 0
+    restarts: int = 0
+    health: str = ""
+    image_id: str = ""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    mounts: Mapping[str, Mount] = field(default_factory=dict)
+    """By target. Each is a volume or a path."""
+    ports: tuple[Port, ...] = ()
+
+    @property
+    def service(self) -> str:
+        return self.labels.get(SERVICE, "")
+
+    @property
+    def release(self) -> int | None:
+        """None if something else than rosterctl has created it."""
+        number = self.labels.get(RELEASE, "")
+        return int(number) if number.isdecimal() else None
+
+    @property
+    def is_running(self) -> bool:
+        """True also between two crashes, since Docker will start it again."""
+        return self.status in ("running", "paused", "restarting")
+
+
+@dataclass(frozen=True, slots=True)
+class HostState:
+    """`name` and `address` are those in the cluster, and `url` is how the Compose file names the host."""
+
+    name: str
+    url: str
+    address: str
+    has_balancer: bool = False
+    containers: tuple[Container, ...] = ()
+    neighbours: tuple[Container, ...] = ()
+    """The containers of other projects, with names, labels and ports."""
+    fingerprints: Mapping[str, str] = field(default_factory=dict)
+    image_environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """These two are by the ids of the containers' images."""
+    volumes: Mapping[str, Document] = field(default_factory=dict)
+    networks: Mapping[str, Document] = field(default_factory=dict)
+    untouched: frozenset[str] = frozenset()
+    """The paths of seeded files that no app has written."""
+
+    def of(self, service: str) -> list[Container]:
+        """Return the containers of a service that have ever run."""
+        return [each for each in self.containers if each.service == service and each.status != "created"]
+
+    def running(self, service: str) -> list[Container]:
+        return [each for each in self.of(service) if each.is_running]
+
+    def present(self, service: str) -> list[Container]:
+        """Return the containers that show how a service is set up now."""
+        return self.running(service) or self.of(service)
+
+
+def container_in(inspected: Document) -> Container:
+    state, bindings = inspected["State"], inspected["HostConfig"].get("PortBindings") or {}
+    return Container(
+        id=inspected["Id"],
+        name=inspected["Name"].removeprefix("/"),
+        labels=inspected["Config"]["Labels"] or {},
+        status=state["Status"],
+        exit_code=state["ExitCode"],
+        restarts=inspected["RestartCount"],
+        health=(state.get("Health") or {}).get("Status", ""),
+        image_id=inspected["Image"],
+        environment=environment_in(inspected),
+        mounts={each["Destination"]: _mount(each) for each in inspected["Mounts"] if each["Type"] != "tmpfs"},
+        ports=tuple(
+            Port(each["HostIp"], int(each["HostPort"]), port.partition("/")[2])
+            for port, bound in bindings.items()
+            for each in bound or ()
+            if each["HostPort"].isdigit()
+        ),
+    )
+
+
+def neighbour_in(listed: Document) -> Container:
+    published = (each for each in listed["Ports"] or () if "PublicPort" in each)
+    ports = tuple(Port(each["IP"], each["PublicPort"], each["Type"]) for each in published)
+    name = min(listed["Names"] or [""], key=lambda each: each.count("/")).removeprefix("/")
+    return Container(listed["Id"], name, listed["Labels"] or {}, listed["State"], ports=ports)
+
+
+def environment_in(inspected: Document) -> dict[str, str]:
+    """Return the variables of a container or an image."""
+    return dict(each.split("=", 1) for each in (inspected["Config"] or {}).get("Env") or () if "=" in each)
+
+
+def _mount(inspected: Document) -> Mount:
+    if inspected["Type"] == "volume":
+        return Mount(Storage.VOLUME, inspected["Name"], inspected["Destination"], inspected["RW"])
+    return Mount(Storage.PATH, inspected["Source"], inspected["Destination"], inspected["RW"])

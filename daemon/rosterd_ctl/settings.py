@@ -1,0 +1,158 @@
+"""Checks the folder `rosterd/`, and sends it to the balancers.
+
+Several projects share a balancer, so a file that only the balancer has stays there.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import subprocess
+import tarfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from docker.types import LogConfig
+
+from rosterd_ctl.console import say
+from rosterd_ctl.engine import Engine, files_in
+from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hosts import BALANCER, Host
+from rosterd_ctl.own_images import REGISTRAR_IMAGE
+from rosterd_ctl.running import ROOT
+
+LOCAL: Final = "rosterd"
+ON_HOST: Final = f"{ROOT}/settings"
+IN_BALANCER: Final = "/etc/rosterd/local"
+MAIN: Final = "rosterd.toml"
+GROUP: Final = 900
+"""That of the balancer's user."""
+APPLIED_WITHIN_S: Final = 60.0
+
+Files = Mapping[str, bytes]
+
+
+class Edit:
+    """The local files, beside those that each running balancer has."""
+
+    def __init__(self, local: Files, balancers: Sequence[Host]) -> None:
+        self._local = local
+        self._present = {each: read_balancer(each) for each in balancers}
+
+    def overwritten(self) -> Iterator[str]:
+        for balancer, files in self._present.items():
+            for name in sorted(self._local.keys() & files.keys()):
+                if self._local[name] != files[name]:
+                    yield f"{LOCAL}/{name} differs on {balancer.name}, and replaces the file there"
+
+    def result_on(self, balancer: Host | None) -> Files:
+        """A new balancer begins with the files of another one, since it serves the other projects too."""
+        if balancer is not None and balancer in self._present:
+            return {**self._present[balancer], **self._local}
+        return {**next(iter(self._present.values()), {}), **self._local}
+
+    def apply(self, balancer: Host) -> None:
+        """Write what differs, and wait until HAProxy runs it. A rejected edit is taken back. Raises CtlError."""
+        before = self._present[balancer]
+        changed = {name: content for name, content in self._local.items() if before.get(name) != content}
+        if not changed:
+            return
+        write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, changed)
+        if error := _why_not_applied(balancer):
+            earlier = {name: before.get(name, b"") for name in changed if name in before or name == MAIN}
+            write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, earlier)
+            raise CtlError(f"{balancer.name} keeps its earlier settings: {_localized(error)}")
+        say(f"{balancer.name} has applied {', '.join(sorted(changed))}")
+
+
+def read_folder(folder: Path) -> Files:
+    if (folder / "setup.cfg").exists():
+        raise Refused(f"{folder} is for the balancer's settings, but has a clone: move the clone out of the project")
+    paths = (each.relative_to(folder) for each in sorted(folder.rglob("*")) if each.is_file())
+    shown = (each for each in paths if not {".git", ".gitignore", ".DS_Store"} & set(each.parts))
+    return {each.as_posix(): (folder / each).read_bytes() for each in shown}
+
+
+def read_balancer(balancer: Host) -> Files:
+    with balancer.engine.mounted(balancer.image, balancer.settings) as window:
+        archive = balancer.engine.archive(window, balancer.settings)
+    return {name.partition("/")[2]: content for name, content in files_in(archive).items()} if archive else {}
+
+
+def write(engine: Engine, image: str, folder: str, files: Files) -> None:
+    """The files get the folder's owner, who may go on editing them on the host."""
+    with engine.mounted(image, folder) as window:
+        with tarfile.open(fileobj=io.BytesIO(engine.archive(window, folder) or b"")) as present:
+            owner = present.getmembers()[0].uid
+        engine.api.put_archive(window, folder, _archive_of(files, owner))
+
+
+def check(engine: Engine, image: str, files: Files) -> None:
+    """Run `rosterd check` in a container of its own. Raises Refused."""
+    if not files:
+        return
+    api = engine.api
+    overrides = f"/etc/rosterd/compose.toml:/etc/rosterd/docker-host.toml:{IN_BALANCER}/{MAIN}"
+    container = api.create_container(
+        image,
+        entrypoint=["rosterd", "check"],
+        environment=[f"ROSTERD_OVERRIDES={overrides}", "ROSTERD_SERF__AUTH_KEY_FILE"],  # it has no agent
+        host_config=api.create_host_config(network_mode="none", log_config=LogConfig(type="json-file")),
+    )["Id"]
+    try:
+        api.put_archive(
+            container, "/", _archive_of({f"{IN_BALANCER[1:]}/{name}": each for name, each in files.items()})
+        )
+        api.start(container)
+        exit_code = api.wait(container)["StatusCode"]
+        complaints = _localized(api.logs(container, stdout=bool(exit_code)).decode(errors="replace").strip())
+    finally:
+        api.remove_container(container, force=True)
+    if exit_code:
+        raise Refused(f"the settings are not valid, and nothing was changed:\n{complaints}")
+    if complaints:
+        say(complaints)
+
+
+def with_password(balancer: Host, content: bytes, user: str, password: bytes) -> bytes:
+    """Return a password file with this user. The balancer hashes as HAProxy does, which macOS cannot."""
+    script = """file=$(mktemp) && trap 'rm -f "$file"' EXIT && dd bs=1 count="$1" of="$file" 2>/dev/null &&
+        rosterd passwd -- "$file" "$2" >/dev/null && cat "$file" """
+    command = ["docker", "exec", "--interactive", BALANCER, "sh", "-c", script, "sh", str(len(content)), user]
+    done = subprocess.run(
+        command, env=balancer.engine.environ, input=content + password, capture_output=True, check=False
+    )
+    if done.returncode:
+        raise Refused(done.stderr.decode(errors="replace").strip())
+    return done.stdout
+
+
+def _archive_of(files: Files, owner: int = 0) -> bytes:
+    """The main file comes last, since it names the others."""
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name in sorted(files, key=lambda name: name == MAIN):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mtime, entry.uid, entry.gid = len(files[name]), int(time.time()), owner, GROUP
+            entry.mode = 0o750 if files[name].startswith((b"#!", b"\x7fELF")) else 0o640
+            tar.addfile(entry, io.BytesIO(files[name]))
+    return archive.getvalue()
+
+
+def _why_not_applied(balancer: Host) -> str:
+    """The daemon also judges an edit by its members, which `rosterd check` does not know."""
+    give_up_at = time.monotonic() + APPLIED_WITHIN_S
+    while time.monotonic() < give_up_at:
+        time.sleep(1)
+        is_pending, _, _ = balancer.engine.execute(BALANCER, ["rosterd", "plan"])
+        _, output, _ = balancer.engine.execute(BALANCER, ["rosterd", "status", "--json"])
+        error = json.loads(output or "{}").get("blueprint", {}).get("error", "")
+        if error or not is_pending:
+            return str(error)
+    return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see `rosterctl status`"
+
+
+def _localized(message: str) -> str:
+    return message.replace(f"{IN_BALANCER}/{MAIN}", f"{LOCAL}/{MAIN}")

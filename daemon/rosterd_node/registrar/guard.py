@@ -1,0 +1,99 @@
+"""`python -m rosterd_node.registrar.guard FOLDER`: stands in for `rosterctl` on a host while a project is released.
+
+The name of its container is the project's lock. If `rosterctl` dies or falls silent, or the host reboots, the guard
+starts the containers again that the release has stopped. Then it removes itself, which frees the lock.
+
+Each line of its input is a JSON object, which it answers with `ok`. An empty object is a sign of life.
+
+    swaps     all swaps that are open on this host
+    history   the new text of the project's history
+    shipped   the digests of the shipped files to keep; others that no container has are deleted
+"""
+
+from __future__ import annotations
+
+import json
+import queue
+import shutil
+import socket
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import docker
+
+from rosterd_node.hosts.config import write_durably
+from rosterd_node.registrar.swap import Swap
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+OK = "ok"
+HISTORY = "history.json"
+OPEN_SWAPS = Path("/swaps.json")
+"""In the container's own file system, which outlasts a reboot and ends with the lock."""
+
+SILENCE_S = 60.0
+"""An image that is being sent can delay the signs of life."""
+SILENCE_IN_SWAP_S = 12.0
+"""The old version has to be back before the requests that wait for it give up."""
+
+
+def _serve(api: docker.APIClient, folder: Path) -> None:
+    lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+
+    def read() -> None:
+        for line in sys.stdin.buffer:
+            lines.put(line)
+        lines.put(b"")
+
+    threading.Thread(target=read, daemon=True).start()
+    while True:
+        print(OK, flush=True)  # noqa: T201
+        try:
+            line = lines.get(timeout=SILENCE_IN_SWAP_S if _open_swaps() else SILENCE_S)
+        except queue.Empty:
+            return
+        if not line.endswith(b"\n"):
+            return
+        _obey(api, folder, json.loads(line))
+
+
+def _obey(api: docker.APIClient, folder: Path, message: dict[str, Any]) -> None:
+    if "history" in message:
+        write_durably(folder / HISTORY, message["history"])
+    if "swaps" in message:
+        write_durably(OPEN_SWAPS, json.dumps(message["swaps"]))
+    if "shipped" in message:
+        _prune(api, folder / "shipped", message["shipped"])
+
+
+def _prune(api: docker.APIClient, shipped: Path, kept: Collection[str]) -> None:
+    mounted = {Path(mount["Source"]).parent for each in api.containers(all=True) for mount in each["Mounts"] or ()}
+    for folder in shipped.glob("*"):
+        if folder.name not in kept and folder not in mounted:
+            shutil.rmtree(folder)
+
+
+def _open_swaps() -> list[Swap]:
+    return [Swap(each["old"], each["new"]) for each in json.loads(OPEN_SWAPS.read_bytes())]
+
+
+def main() -> None:
+    """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
+    api, folder = docker.from_env().api, Path(sys.argv[1])
+    if not OPEN_SWAPS.exists():
+        write_durably(OPEN_SWAPS, "[]")
+        folder.chmod(0o700)
+        _serve(api, folder)
+    # One that cannot start keeps neither the others down nor the project locked. The next deploy finds it stopped.
+    with ThreadPoolExecutor() as pool:
+        for swap in _open_swaps():
+            pool.submit(swap.revert, api)
+    api.remove_container(socket.gethostname(), force=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,67 @@
+"""Replaces containers that must not run beside their successors, and takes that back."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from docker.errors import NotFound
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from docker import APIClient
+
+DEFAULT_STOP_S = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Swap:
+    """`new` are created containers. `old` has, for the id of each running one, what `revert` has to know of it."""
+
+    old: dict[str, dict[str, Any]]
+    new: list[str]
+
+    @classmethod
+    def of(cls, api: APIClient, old: Iterable[str], new: Iterable[str]) -> Swap:
+        before = {}
+        for each in map(api.inspect_container, old):
+            before[each["Id"]] = {"policy": each["HostConfig"]["RestartPolicy"], "since": each["State"]["StartedAt"]}
+        return cls(before, list(new))
+
+    def stop_old(self, api: APIClient) -> None:
+        for container in self.old:
+            # With `restart: always`, a reboot would start it beside the new one.
+            api.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]
+            stop(api, container)
+
+    def start_new(self, api: APIClient) -> None:
+        for container in self.new:
+            api.start(container)
+
+    def remove_new(self, api: APIClient) -> None:
+        for container in self.new:
+            remove(api, container)
+
+    def revert(self, api: APIClient) -> None:
+        """Leave the old containers running, however far the swap or an earlier revert has got."""
+        self.remove_new(api)
+        for container, before in self.old.items():
+            with contextlib.suppress(NotFound):
+                if api.inspect_container(container)["State"]["StartedAt"] == before["since"]:
+                    stop(api, container)  # it may have got its signal, and be about to end
+                api.update_container(container, restart_policy=before["policy"])
+                api.start(container)
+
+
+def stop(api: APIClient, container: str) -> None:
+    """Stop a container within its own grace period, which may be longer than the client's timeout."""
+    api.stop(container, timeout=api.inspect_container(container)["Config"].get("StopTimeout", DEFAULT_STOP_S))
+
+
+def remove(api: APIClient, container: str) -> None:
+    """Stop and remove a container. Its volumes stay."""
+    with contextlib.suppress(NotFound):
+        stop(api, container)
+        api.remove_container(container, force=True)
