@@ -15,6 +15,7 @@ import signal
 import socket
 import sys
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rosterd_node import state_handler
@@ -58,11 +59,15 @@ class Agent:
         self._joins: dict[str, asyncio.Task[None]] = {}
         self._starting: dict[str, asyncio.Task[None]] = {}
         self._roles: list[str] | None = None
+        self._stopped: list[str] | None = None
         self._refusals: list[listing.Problem] = []
-        self._applied: tuple[listing.Listing, list[str] | None] | None = None
-        self._tables = ""
+        self._publish_applied: Callable[..., None] | None = None
+        self._has_report = False
+        self._tables = firewall.Tables()
+        self._is_check_due = True
         self._has_exception = False
         self._problems: dict[str, str] = {}
+        self._warnings: dict[str, str] = {}  # unlike problems, they keep no request from a container
         self._wake, self._members_changed = asyncio.Event(), asyncio.Event()
 
     async def run(self) -> None:
@@ -91,34 +96,36 @@ class Agent:
             self._inventory.drop_ended({name for _, name in socket.if_nameindex()})
             with self._reported("host.firewall_failed"):
                 await self._apply()
+                if self._is_check_due:
+                    self._publish()  # a new container does not wait for the check
+                    await self._check_firewall()
+            self._check_peers()
             self._publish()
             await self._wake.wait()
 
     async def _apply(self) -> None:
         address = self._host.address
         containers = {name: tags for name, tags in self._inventory.listing().items() if name not in self._starting}
-        roles = self._roles
+        publish = partial(self._server.publish, containers, self._roles, stopped=self._stopped)
         balancers = self._peers.addresses(peers.BALANCER) | ({address} if self._host.settings else set())
         tables = firewall.tables(address, self._inventory.forwards(), balancers, self._peers.addresses(peers.HOST))
         if not await self._store():
             return
-        if tables != self._tables:
-            await asyncio.to_thread(firewall.set_tables, tables)
-            self._tables = tables
+        if tables != self._tables.text:
+            await asyncio.to_thread(self._tables.set, tables)
         if balancers - {address} and not self._has_exception:
             with self._reported("host.forwarding_blocked"):
                 await asyncio.to_thread(firewall.set_exception)
                 self._has_exception = True
-        self._applied = containers, roles
+        self._publish_applied = publish
 
     def _publish(self) -> None:
         """Publish the last list whose ports work, with the present problems."""
-        if self._applied is None:  # the balancers keep the list of the agent's previous run
+        if self._publish_applied is None:  # the balancers keep the list of the agent's previous run
             return
-        containers, roles = self._applied
         is_alone = not self._host.seeds and self._peers.are_all_at(self._host.address)
-        own = map(listing.Problem, self._problems.values())
-        self._server.publish(containers, roles, is_alone=is_alone, problems=[*own, *self._refusals])
+        own = map(listing.Problem, (*self._problems.values(), *self._warnings.values()))
+        self._publish_applied(is_alone=is_alone, problems=[*own, *self._refusals])
 
     async def _store(self) -> bool:
         """Return whether all ports that are given out are on disk. A full disk holds up no other change."""
@@ -136,20 +143,31 @@ class Agent:
         try:
             yield
         except (HostError, OSError) as error:
-            if self._problems.get(event) != str(error):
-                log(event, "error", reason=str(error))
-            self._problems[event] = str(error)
+            _note(self._problems, event, str(error))
         else:
-            self._problems.pop(event, None)
+            _note(self._problems, event, "")
+
+    async def _check_firewall(self) -> None:
+        were_changed = await asyncio.to_thread(self._tables.repair)
+        lacks_exception = self._has_exception and not await asyncio.to_thread(firewall.has_exception)
+        if were_changed or lacks_exception:
+            log("host.firewall_lost", "warning", reason="another program changed the rules; setting them again")
+            self._has_exception = False
+            self._wake.set()
+        veths = [run.veth for run in self._inventory.runs.values()]
+        _note(self._warnings, "host.containers_exposed", await asyncio.to_thread(firewall.problem_of_docker, veths))
+        self._is_check_due = False
+
+    def _check_peers(self) -> None:
+        refusal = self._server.readers.problem(self._peers.addresses(peers.BALANCER), time.monotonic())
+        _note(self._problems, "host.balancer_refused", refusal)
+        twins = peers.twin_problem(self._members, self._host.name, self._host.address)
+        _note(self._warnings, "host.name_shared", twins)
 
     async def _check_at_intervals(self) -> None:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
-            lacks_tables = self._tables and not await asyncio.to_thread(firewall.has_tables)
-            lacks_exception = self._has_exception and not await asyncio.to_thread(firewall.has_exception)
-            if lacks_tables or lacks_exception:
-                log("host.firewall_lost", "warning", reason="another program removed the rules; setting them again")
-                self._tables, self._has_exception = "", False
+            self._is_check_due = True
             self._read_keys()
             self._members_changed.set()
             self._wake.set()
@@ -200,7 +218,8 @@ class Agent:
         refused = []
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
-            self._roles = request.get("roles")
+            self._has_report = True
+            self._roles, self._stopped = request.get("roles"), request.get("stopped")
             self._refusals = [listing.Problem(*each) for each in request.get("problems", ())]
             known = set(self._inventory.runs)
             refused = self._inventory.take_report(runs, request["containers"], self._is_free)
@@ -208,12 +227,17 @@ class Agent:
                 self._starting[name] = asyncio.create_task(self._list_once_it_listens(self._inventory.runs[name]))
             self._wake.set()
         alive = [member for member in self._members if member.is_alive]
+        balancers = [member.endpoint for member in alive if member.is_balancer]
+        heard = {self._host.address, *self._server.readers.addresses(time.monotonic())}
         status = {
             "listed": list(self._inventory.runs),
             "refused": [run.id for run in refused],
-            "has_rules": bool(self._tables),
+            "has_rules": bool(self._tables.text),
+            "has_report": self._has_report,
             "problems": list(self._problems.values()),
-            "balancers": [member.endpoint for member in alive if member.is_balancer],
+            "warnings": list(self._warnings.values()),
+            "balancers": balancers,
+            "awaited_balancers": sorted({split_endpoint(each, 0)[0] for each in balancers} - heard),
             "hosts": [[each.tags[listing.HOST], each.endpoint] for each in alive if listing.HOST in each.tags],
         }
         return json.dumps(status)
@@ -252,6 +276,15 @@ class Agent:
         log("container.state_set", container=runs[name].tags["node"], state=state, services=services)
         self._wake.set()
         return state_handler.OK
+
+
+def _note(known: dict[str, str], event: str, reason: str) -> None:
+    """Keep an event's reason while there is one, and log it when it is new."""
+    if not reason:
+        known.pop(event, None)
+    elif known.get(event) != reason:
+        known[event] = reason
+        log(event, "error", reason=reason)
 
 
 async def _listens(address: str, port: int) -> bool:

@@ -9,8 +9,10 @@ ports.
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rosterd_node.hosts import docker_rules
 from rosterd_node.hosts.config import HostError
 from rosterd_node.hosts.listing import PORTS
 
@@ -99,7 +101,33 @@ def _rules(rules: Iterable[str]) -> str:
     return "\n".join(f"        {rule}" for rule in rules)
 
 
-def set_tables(text: str) -> None:
+class Tables:
+    """Our tables in the kernel. The methods raise HostError."""
+
+    def __init__(self) -> None:
+        self.text = ""
+        self._proven: str | None = None
+
+    def set(self, text: str) -> None:
+        _set_tables(text)
+        self.text, self._proven = text, None
+
+    def repair(self) -> bool:
+        """Return True if another program had changed or removed the tables.
+
+        `nft` lists rules in other words than it was given. A listing is proven right if setting them again keeps it.
+        """
+        found = _listed_tables()
+        if not self.text or found == self._proven:
+            return False
+        _set_tables(self.text)
+        if _listed_tables() != found:
+            return True
+        self._proven = found or None
+        return False
+
+
+def _set_tables(text: str) -> None:
     """Replace our tables in one transaction. Raises HostError."""
     if error := _run("nft", "-f", "-", given=_REMOVAL + text):
         raise HostError(
@@ -108,9 +136,19 @@ def set_tables(text: str) -> None:
         )
 
 
-def has_tables() -> bool:
-    """Return False if another program has removed them, as `nft flush ruleset` does."""
-    return not any(_run("nft", "list", "table", *table) for table in _OUR_TABLES)
+def _listed_tables() -> str:
+    return "".join(_output("nft", "list", "table", *table) for table in _OUR_TABLES)
+
+
+def problem_of_docker(veths: Iterable[str]) -> str:
+    """Return what is wrong with Docker's own rules for the containers at these interfaces; empty if nothing is."""
+    masters = (Path("/sys/class/net", veth, "master").resolve() for veth in veths)
+    bridges = [master.name for master in masters if master.exists()]
+    ruleset = _output("nft", "--stateless", "--terse", "list", "ruleset")
+    if not ruleset or not docker_rules.problem_of(ruleset, "", bridges):
+        return ""
+    # Only now, since asking the legacy variant loads its modules.
+    return docker_rules.problem_of(ruleset, _output("iptables-legacy", "-w", "-S"), bridges)
 
 
 def has_exception() -> bool:
@@ -122,7 +160,8 @@ def set_exception() -> None:
     if not has_exception() and (error := _iptables("-I", *_EXCEPTION)):
         raise HostError(
             f"balancers on other hosts may not reach the containers, since no rule can be added to {_EXCEPTION[0]} "
-            f'({error}): set "firewall-backend" to "iptables" in Docker\'s daemon.json, and leave "iptables" on'
+            f'({error}): restart Docker; if that does not help, set "firewall-backend" to "iptables" in its '
+            'daemon.json, and leave "iptables" on'
         )
 
 
@@ -134,10 +173,7 @@ def remove() -> None:
 
 def present_rules() -> str:
     """Return our rules as the kernel has them."""
-    text = ""
-    for table in _OUR_TABLES:
-        command = ["nft", "list", "table", *table]
-        text += subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False).stdout  # noqa: S603
+    text = _listed_tables()
     if has_exception():
         text += f"# iptables -I {' '.join(_EXCEPTION)}\n"
     return text
@@ -149,6 +185,15 @@ def _iptables(*arguments: str) -> str:
         if not _run(program, "-w", "-S", _EXCEPTION[0]):
             return _run(program, "-w", *arguments)
     return "there is no such chain"
+
+
+def _output(*command: str) -> str:
+    """Return the program's output; empty if it fails."""
+    try:
+        done = subprocess.run(command, capture_output=True, timeout=WITHIN_S, check=True)  # noqa: S603
+    except (OSError, subprocess.SubprocessError):
+        return ""
+    return done.stdout.decode(errors="replace")
 
 
 def _run(*command: str, given: str = "") -> str:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import time
 from typing import TYPE_CHECKING
 
 from aiohttp import web
 
 from rosterd_node.hosts import listing, tls
+from rosterd_node.hosts.readers import Readers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Iterable
@@ -21,6 +23,7 @@ class ListServer:
     """Responds with 503 until the first list is published, since an empty list would remove all servers."""
 
     def __init__(self) -> None:
+        self.readers = Readers()
         self._body = b""
         self._etag = ""
         self._changed = asyncio.Event()
@@ -32,8 +35,9 @@ class ListServer:
         *,
         is_alone: bool = False,
         problems: Iterable[listing.Problem] = (),
+        stopped: Collection[str] | None = None,
     ) -> None:
-        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems)
+        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems, stopped=stopped)
         if body != self._body:
             self._body, self._etag = body, f'"{hashlib.sha256(body).hexdigest()[:32]}"'
             self._changed.set()
@@ -56,6 +60,8 @@ class ListServer:
             await runner.cleanup()
 
     async def _respond(self, request: web.Request) -> web.Response:
+        if request.remote:
+            self.readers.note(request.remote, time.monotonic())
         known = request.headers.get("If-None-Match", "")
         if not self._etag or known == self._etag:
             with contextlib.suppress(TimeoutError):

@@ -11,6 +11,7 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
 from rosterd_node.endpoints import split_endpoint
+from rosterd_node.hosts.listing import HOST as HOST_TAG
 from rosterd_node.hosts.listing import LIST_PORT
 
 if TYPE_CHECKING:
@@ -67,6 +68,18 @@ def failed_hosts(members: Collection[Member]) -> set[str]:
     failed = {member.endpoint for member in hosts if member.status == "failed"}
     alive = {member.endpoint for member in hosts if member.is_alive}
     return {split_endpoint(endpoint, 0)[0] for endpoint in failed - alive}
+
+
+def twin_problem(members: Iterable[Member], name: str, address: str) -> str:
+    """Return a sentence if another host has this one's name. A join cannot see a host whose agent is restarting."""
+    namesakes = (member for member in members if member.is_alive and member.tags.get(HOST_TAG) == name)
+    others = {split_endpoint(member.endpoint, 0)[0] for member in namesakes} - {address}
+    if not others:
+        return ""
+    return (
+        f"the hosts at {' and '.join(sorted({address, *others}))} share the name {name}, so commands cannot tell them "
+        "apart: on the newer one, run `rosterd-host leave`, and join with another --name"
+    )
 
 
 def _is_ipv4(endpoint: str) -> bool:
