@@ -131,7 +131,7 @@ ENV NODE_PYTHON=/opt/venv/bin/python \
     ROSTERD_PROXY__RUNTIME_SOCKET=/run/node/haproxy.sock \
     ROSTERD_PROXY__SYSLOG_SOCKET=/run/node/syslog.sock
 COPY --from=balancer-packages /opt/venv /opt/venv/
-COPY haproxy/haproxy.cfg.j2 haproxy/rosterd.toml haproxy/compose.toml haproxy/docker-host.toml /etc/rosterd/
+COPY haproxy/haproxy.cfg.j2 haproxy/rosterd.toml haproxy/compose.toml haproxy/docker-host.toml haproxy/ipv6.toml /etc/rosterd/
 COPY haproxy/errors /etc/rosterd/errors/
 COPY haproxy haproxy/
 COPY --chown=root daemon daemon/

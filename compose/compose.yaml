@@ -12,6 +12,8 @@ x-locked: &locked
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  # Docker's default log grows for ever. Remove this line to use the driver and the limit of your daemon.json.
+  logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
 
 x-node: &node
   <<: *locked

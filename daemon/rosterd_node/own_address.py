@@ -28,6 +28,9 @@ SIOCGIFADDR = 0x8915
 """Asks the kernel for the address of an interface (netdevice(7))."""
 
 INTERFACES = Path("/sys/class/net")
+IPV6_ADDRESSES = Path("/proc/net/if_inet6")
+"""Missing if the kernel has no IPv6."""
+_GLOBAL_SCOPE = "00"
 
 
 def own_address(seeds: Sequence[str], outer: Sequence[str]) -> str | None:
@@ -36,16 +39,16 @@ def own_address(seeds: Sequence[str], outer: Sequence[str]) -> str | None:
     `outer` has the IPv4 addresses of this machine's networks: the first balancer, which has no seeds, prefers a private
     one of them.
     """
-    default = _source_of(ELSEWHERE[0])
+    default = source_of(ELSEWHERE[0])
     private = [address for address in outer if is_private(address)]
     preferred = default if default in private else next(iter(private), None)
     hosts = (split_endpoint(seed, GOSSIP_PORT)[0] for seed in seeds)
-    return next(filter(None, map(_source_of, hosts)), None) or preferred or default or _source_of(ELSEWHERE[1])
+    return next(filter(None, map(source_of, hosts)), None) or preferred or default or source_of(ELSEWHERE[1])
 
 
 def is_found_by_serf(address: str) -> bool:
     """Return True if Serf takes this address by itself: it need not be named, and may change, for example by DHCP."""
-    return is_private(address) and address == _source_of(ELSEWHERE[0])
+    return is_private(address) and address == source_of(ELSEWHERE[0])
 
 
 def is_private(address: str) -> bool:
@@ -66,6 +69,14 @@ def outer_addresses() -> list[str]:
     return found
 
 
+def has_outer_ipv6() -> bool:
+    """Return True if this machine has an IPv6 address that is neither link-local nor for its containers alone."""
+    if not IPV6_ADDRESSES.exists():
+        return False
+    rows = map(str.split, IPV6_ADDRESSES.read_text(encoding="utf-8").splitlines())
+    return any(scope == _GLOBAL_SCOPE and not is_inner_bridge(INTERFACES / name) for *_, scope, _flags, name in rows)
+
+
 def is_inner_bridge(interface: Path) -> bool:
     """Return True for a bridge without a network card, bond or VLAN: containers or virtual machines alone are there."""
     ports = [port.resolve().parent for port in interface.glob("brif/*")]
@@ -74,7 +85,7 @@ def is_inner_bridge(interface: Path) -> bool:
     )
 
 
-def _source_of(address: str) -> str | None:
+def source_of(address: str) -> str | None:
     """Return the address from which a packet to `address` would leave; None if there is no route to it."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as trial:

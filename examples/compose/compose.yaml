@@ -16,9 +16,11 @@ services:
     networks: {default: {aliases: [cluster]}}
     restart: unless-stopped
     stop_grace_period: 60s
+    logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
   registrar:
     image: rosterd-registrar
     volumes: ["keys:/var/lib/cluster:ro", "/var/run/docker.sock:/var/run/docker.sock"]
     networks: {default: {aliases: [cluster]}}
     restart: unless-stopped
+    logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
 volumes: {keys: {}, state: {}}

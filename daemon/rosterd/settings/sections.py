@@ -538,6 +538,8 @@ class TlsSettings(Section):
     def _ask_for_certificates(self) -> Self:
         # The Compose file always sets the public port.
         given = self.model_fields_set - {"public_port"}
+        if self.bind == ":443,[::]:443":  # ipv6.toml sets it, also before the host has a certificate
+            given.discard("bind")
         if given and "certificates" not in given and not self.acme:
             raise ValueError("certificates is missing: it names the folder of PEM files, such as /etc/rosterd/tls")
         return self

@@ -38,13 +38,17 @@ class HostConfig:
     address: str
     seeds: tuple[str, ...]
     settings: str
+    ipv6: bool = False
+    """Its balancer listens on IPv6 too. Only a new host gets this: an older one may have a firewall for IPv4 alone."""
 
     @classmethod
     def read(cls) -> HostConfig:
         stored = read_stored(CONFIG)
         if stored is None:
             raise HostError("this host is in no cluster: run `rosterd-host init`, or `rosterd-host join TOKEN`")
-        return cls(stored["name"], stored["address"], tuple(stored["seeds"]), stored["settings"])
+        return cls(
+            stored["name"], stored["address"], tuple(stored["seeds"]), stored["settings"], stored.get("ipv6", False)
+        )
 
     def write(self) -> None:
         store(CONFIG, asdict(self))

@@ -21,15 +21,17 @@ from rosterd_node import join_token
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.container import KEY_BYTES
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.hosts import agent_client, config, firewall
+from rosterd_node.hosts import agent_client, config, firewall, readers
 from rosterd_node.hosts.config import HostConfig, HostError
-from rosterd_node.own_address import is_private, outer_addresses, own_address
+from rosterd_node.own_address import IPV6_ADDRESSES, has_outer_ipv6, is_private, outer_addresses, own_address, source_of
 from rosterd_node.serf_agent import is_own
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,39}")
 TOKEN_VALID_S = 24 * 3600
 MAX_SEEDS = 3
 READY_WITHIN_S = 30.0
+READ_WITHIN_S = 15.0
+"""In this time the agent also notices a balancer that comes from another address."""
 REACH_WITHIN_S = 3.0
 POLL_S = 0.1
 
@@ -50,7 +52,7 @@ def join(options: argparse.Namespace) -> None:
     sys.stdout.write(token.account_key)
 
 
-def _create(options: argparse.Namespace, seeds: tuple[str, ...], key: str, settings: str) -> None:
+def _create(options: argparse.Namespace, seeds: tuple[str, ...], key: str, settings: str, *, ipv6: bool = True) -> None:
     if config.CONFIG.exists():
         raise HostError("this host is in a cluster already: `rosterd-host up` starts it, and `leave` takes it out")
     name = options.name or socket.gethostname().partition(".")[0]
@@ -65,7 +67,7 @@ def _create(options: argparse.Namespace, seeds: tuple[str, ...], key: str, setti
         raise HostError("the token has no valid key: copy the whole word") from None
     config.write_durably(config.KEYRING, keyring)
     config.write_durably(config.KEY, key)
-    HostConfig(name, address, seeds, settings).write()
+    HostConfig(name, address, seeds, settings, ipv6 and has_outer_ipv6()).write()
 
 
 def _checked_address(address: str) -> str:
@@ -110,11 +112,14 @@ def restored(options: argparse.Namespace) -> None:
     config.INVENTORY.unlink(missing_ok=True)
     seeds = tuple(dict.fromkeys(split_endpoint(seed, 0)[0] for seed in (*before.seeds, *others)))
     key = keys_of(config.KEYRING.read_text(encoding="utf-8"))[0]
-    _create(argparse.Namespace(name=before.name, address=address), seeds, key, options.settings)
+    _create(argparse.Namespace(name=before.name, address=address), seeds, key, options.settings, ipv6=before.ipv6)
 
 
 def describe(options: argparse.Namespace) -> None:
-    """Print the name, the address and the folder of the settings, after a change of the last two if they are given."""
+    """Print the name, the address and the folder of the settings, after a change of the last two if they are given.
+
+    The state of IPv6 has a second line, which the script of 0.4.0 does not read.
+    """
     before = HostConfig.read()
     if options.settings and not before.settings:
         raise HostError("this host has no balancer: leave, and join with a token of `rosterd-host token --balancer`")
@@ -123,31 +128,73 @@ def describe(options: argparse.Namespace) -> None:
     if host != before:
         host.write()
     print(host.name, host.address, host.settings)  # noqa: T201
+    print(_ipv6_state(host))  # noqa: T201
+
+
+def _ipv6_state(host: HostConfig) -> str:
+    if host.ipv6 and IPV6_ADDRESSES.exists():
+        return "on"
+    return "available" if has_outer_ipv6() else "absent"
 
 
 def wait(options: argparse.Namespace) -> None:
-    """Wait until the agent has set its rules, and after a join until it has found another host."""
+    """Wait until the agent and the registrar work, and after a join until the balancers have reached this host."""
     host, give_up_at = HostConfig.read(), time.monotonic() + READY_WITHIN_S
     while reason := _why_not_ready(host, has_joined=options.joined):
         if time.monotonic() > give_up_at:
             raise HostError(reason)
         time.sleep(POLL_S)
+    warnings = []
+    if options.joined:
+        warnings += _await_balancers()
+    status = agent_client.status()
+    warnings += status.warnings
+    if host.settings:
+        warnings += _other_sources(host, status)
+    for warning in warnings:
+        sys.stderr.write(f"rosterd-host: warning: {host.name}: {warning}\n")
+
+
+def _await_balancers() -> list[str]:
+    """Return a warning for each balancer that does not read the list. One may be down, or serve no Docker hosts."""
+    give_up_at = time.monotonic() + READ_WITHIN_S
+    while (awaited := _sound_status().awaited_balancers) and time.monotonic() < give_up_at:
+        time.sleep(POLL_S)
+    return [f"the balancer at {each} does not read the list of containers: {OPEN_PORTS}" for each in awaited]
+
+
+def _other_sources(host: HostConfig, status: agent_client.Status) -> list[str]:
+    """Return a warning for each host that this one's balancer would reach from another address than its own."""
+    warnings = []
+    for name, endpoint in status.hosts:
+        source = source_of(split_endpoint(endpoint, 0)[0])
+        if source and source != host.address and name != host.name:
+            warnings.append(readers.other_source(host.address, source, name))
+    return warnings
+
+
+def _sound_status() -> agent_client.Status:
+    """Raises HostError with the agent's problems."""
+    status = agent_client.status()
+    if status.problems:
+        raise HostError("\n".join((*status.problems, *status.warnings)))
+    return status
 
 
 def _why_not_ready(host: HostConfig, *, has_joined: bool) -> str:
     """Return what may still change; raise HostError for what will not."""
     try:
-        status = agent_client.status()
+        status = _sound_status()
     except OSError:
         return "the agent does not start: see `docker logs rosterd-agent`"
-    if status.problems:
-        raise HostError("\n".join(status.problems))
     own = join_endpoint(host.address, config.GOSSIP_PORT)
     for name, endpoint in status.hosts:
         if has_joined and name == host.name and endpoint != own:
             raise HostError(f"the host at {endpoint} is called {name} too: give --name with another name")
     if not status.has_rules:
         return "the agent has set no rules: see `docker logs rosterd-agent`"
+    if not status.has_report:
+        return "the registrar does not report to the agent: see `docker logs rosterd-registrar`"
     others = [each for each in status.balancers if split_endpoint(each, 0)[0] != host.address]
     if host.settings and len(others) == len(status.balancers):
         return "the balancer does not start: see `docker logs rosterd-balancer`"
