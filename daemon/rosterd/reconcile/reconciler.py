@@ -60,6 +60,7 @@ from rosterd.reconcile.watches.release_watch import ReleaseWatches
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
 from rosterd.releases.switch import Steering
+from rosterd.services.removals import removed_services
 from rosterd.settings.digest import settings_digest
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
@@ -349,7 +350,8 @@ class Reconciler:
         if (proven := goal.proven) is not None:
             self.decider.commit(proven)
             self.observer.note_desired(proven)
-            self.acme.want(proven.revision.settings, proven.revision.services)
+            removed = removed_services(self.membership.table, self.catalog.claims)
+            self.acme.want(proven.revision.settings, proven.revision.services, removed)
             self._deps.record(proven, now)
         return goal
 
