@@ -59,7 +59,7 @@ def failed(answers):
 def test_bad_releases_cost_no_read_and_a_good_one_no_file(cluster):
     balancers, site = cluster(2, statuses={r"GET /app-2b7f9c\.js": 404, "GET /broken": 500})
     workers = [each.known_worker for each in balancers]
-    for statuses in ({"(?!CHECK).*": 500}, {"(GET|HEAD) .*": 0}, {"(?!CHECK).*": 403}, {"(?!CHECK).*": 404}):
+    for statuses in ({"(?!CHECK).* /.+": 500}, {"(GET|HEAD) /.+": 0}, {"(?!CHECK).*": 403}, {"(?!CHECK).* /.+": 404}):
         with visitors(balancers, MIXED) as answers:
             run = Run(site, "bad", statuses, ("--watch=20",))
             assert run.finish() == 1, run.messages
@@ -131,7 +131,7 @@ def test_site_without_traffic_is_tried_before_the_switch(cluster):
 
     run = Run(site, "2", options=["--watch=1"])
     assert run.finish() == 0
-    assert "--try" in run.messages
+    assert "not verified" not in run.messages
 
 
 def test_health_check_moves_in_one_deploy(cluster):
@@ -190,7 +190,7 @@ def test_fallback_can_be_turned_off_and_slow_start_stays(cluster):
     with visitors([balancer], ("GET /once",)) as answers:
         assert Run(site, "bad", {"GET /once": 500}, ["--no-fallback"]).finish() == 1
     assert set(failed(answers)) == {("GET /once", 500)}
-    assert len(old.server.seen()) == sum(each.status == 200 for each in answers)
+    assert old.server.seen().count("GET /once") == sum(each.status == 200 for each in answers)
 
     with visitors([balancer], ("GET /",)) as answers:
         assert Run(site, "2").finish() == 0
@@ -213,26 +213,26 @@ def test_template_whose_backend_rule_needs_the_frontend_gets_no_fallback(cluster
 
 def test_sticky_site_returns_to_the_old_version_without_a_gap(cluster):
     [balancer], site = cluster(tags=SHOP | {"sticky": "cookie"}, replicas=1)
-    with visitors([balancer], ("GET /", "POST /order"), rate=40) as answers:
-        assert Run(site, "bad", {"(?!CHECK).*": 500}, ["--watch=20"]).finish() == 1
+    with visitors([balancer], ("GET /cart", "POST /order"), rate=40) as answers:
+        assert Run(site, "bad", {"(?!CHECK).* /.+": 500}, ["--watch=20"]).finish() == 1
     assert set(failed(answers)) <= {("POST /order", 500)}
     assert balancer.daemon.events("server.down") == []
 
 
 def test_settings_without_the_fallback_still_switch_and_roll_back(cluster):
     [balancer], site = cluster(settings=DECLARED | {"proxy": {}}, replicas=1)
-    with visitors([balancer], ("GET /",)) as answers:
-        run = Run(site, "bad", {"GET /": 500}, ["--watch=20"])
+    with visitors([balancer], ("GET /cart",)) as answers:
+        run = Run(site, "bad", {"GET /cart": 500}, ["--watch=20"])
         assert run.finish() == 1
     assert "proxy.deploy_fallback" in run.messages
-    assert (set(failed(answers)), answers[-1].status) == ({("GET /", 500)}, 200)
+    assert (set(failed(answers)), answers[-1].status) == ({("GET /cart", 500)}, 200)
 
 
 def test_dropped_version_stays_aside_until_its_member_has_left(cluster):
     [balancer], site = cluster(replicas=1)
     site.remove = site.containers.pop  # as if no balancer had heard of the removal yet
-    with visitors([balancer], ("GET /",)) as answers:
-        assert Run(site, "bad", {"GET /": 500}, ["--watch=20"]).finish() == 1
+    with visitors([balancer], ("GET /cart",)) as answers:
+        assert Run(site, "bad", {"GET /cart": 500}, ["--watch=20"]).finish() == 1
         sent = len(answers)
         balancer.until(lambda: len(answers) > sent + 20, "requests after the deploy")
     assert not failed(answers)

@@ -2,6 +2,8 @@
 
 Each answer has the headers `x-version` and `x-backend-ip`, and the head of the request as its body. `statuses` maps
 patterns of `METHOD PATH` to a status; 0 closes the connection. Health checks are `CHECK PATH`. The default is 200.
+A pattern may also be that of `host NAME`. In the place of a status may stand `hang`, a page that begins with `<`, or
+the target of a redirect.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from tests.support.web_server import WebServer
 class ReleaseServer(WebServer):
     program: ClassVar[str] = "tests.support.release_server"
 
-    def play(self, version: str, statuses: Mapping[str, int]) -> None:
+    def play(self, version: str, statuses: Mapping[str, int | str]) -> None:
         self._control("play", {"version": version, "statuses": statuses})
 
     def seen(self) -> list[str]:
@@ -62,10 +64,24 @@ class _Version:
         else:
             request = f"{'CHECK' if b'rosterd-health-check' in head else method} {path}"
             self._seen += [] if request.startswith("CHECK") else [request]
-            status = next((each for pattern, each in self._statuses.items() if re.fullmatch(pattern, request)), 200)
-        if not status:
+            asked = request, *(f"host {name}" for name in re.findall(r"(?i)\nhost: (\S+)", head.decode()))
+            played = (
+                each for pattern, each in self._statuses.items() if any(re.fullmatch(pattern, one) for one in asked)
+            )
+            status = next(played, 200)
+        if status == "hang":
+            await reader.read()
+        if status in (0, "hang"):
             return False
-        fields = f"x-version: {self._version}\r\nx-backend-ip: {self._address}\r\nContent-Length: {len(body)}"
+        fields = ""
+        if status == 101:
+            body, fields = b"", "connection: upgrade\r\nupgrade: websocket\r\n"
+            fields += "sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"  # for the key in RFC 6455
+        elif str(status).startswith("<"):
+            status, body, fields = 200, status.encode(), "content-type: text/html\r\n"
+        elif isinstance(status, str):
+            status, fields = 302, f"location: {status}\r\n"
+        fields += f"x-version: {self._version}\r\nx-backend-ip: {self._address}\r\nContent-Length: {len(body)}"
         writer.write(f"HTTP/1.1 {status} Played\r\n{fields}\r\n\r\n".encode() + (b"" if method == "HEAD" else body))
         return True
 

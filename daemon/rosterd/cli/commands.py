@@ -506,6 +506,7 @@ def watch(
 @click.option("--owner", metavar="TEXT", default="", help="For the first step: who runs the script")
 @click.option("--host", "hosts", metavar="TEXT", multiple=True, help="For the first step: the script's --on")
 @click.option("--try", "paths", metavar="TEXT", multiple=True, help="For the first step: as for the script")
+@click.option("--closes", metavar="TEXT", multiple=True, help="For the first step: as for the script")
 @_seconds("--wait", "wait_s", type=_Seconds(1), default=60.0, help="For the first step: as for the script")
 @_seconds("--watch", "watch_s", type=_Seconds(0), help="For the first step: as for the script")
 @_flag("--no-fallback", help="For the first step: as for the script")

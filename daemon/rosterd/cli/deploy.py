@@ -31,9 +31,11 @@ from rosterd.model import Member, MemberRecord
 from rosterd.releases import deploy_query
 from rosterd.releases.comparison import Judgement
 from rosterd.releases.containers import Engines, replicas_elsewhere
-from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Options, Step, advance, begin
-from rosterd.releases.standing import Conflict, Standing, Tried, gravest
-from rosterd.releases.switch import MAX_REPLICAS, Switch, identity_of
+from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Options, Step, advance, begin, paths_to_try
+from rosterd.releases.rehearsal import Tried
+from rosterd.releases.standing import Conflict, Standing, gravest
+from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Switch, identity_of, mark_of
+from rosterd.releases.verdict import Verdict
 from rosterd.serf import balancer_query, watch_query
 from rosterd.serf.node_names import Node
 from rosterd.serf.state_change import ChangeTimeouts
@@ -55,6 +57,7 @@ def first_state(  # noqa: PLR0913  the options of the command
     owner: str,
     hosts: Sequence[str],
     paths: Sequence[str],
+    closes: Sequence[str],
     wait_s: float,
     watch_s: float | None,
     skipped: Sequence[str],
@@ -64,6 +67,7 @@ def first_state(  # noqa: PLR0913  the options of the command
     stops_first: bool,
     only_recovers: bool,
 ) -> Deploy:
+    closed = tuple(map(unquote, closes))
     switch = Switch(
         id=secrets.token_hex(4),
         name=_word(name, deploy_query.MAX_NAME),
@@ -71,11 +75,14 @@ def first_state(  # noqa: PLR0913  the options of the command
         owner=_word(owner, deploy_query.MAX_OWNER),
         falls_back=not no_fallback,
         is_watched=watch_s != 0,
+        is_rollback=is_rollback,
+        watch_s=math.ceil(watch_s or 0),
+        closes=frozenset(map(mark_of, closed[:MAX_CLOSED])),
     )
     named = tuple(map(unquote, hosts)) or ("",)
     options = Options(switch, wait_s, watch_s, tuple(map(unquote, paths)), tuple(skipped), named, is_rollback)
     options = replace(options, is_of_project=is_of_project, stops_first=stops_first, only_recovers=only_recovers)
-    return begin(options, time.time())
+    return begin(replace(options, closes=closed), time.time())
 
 
 def _word(encoded: str, max_length: int) -> str:
@@ -208,13 +215,14 @@ class _Balancers:
         return problems
 
     async def _try(self, deploy: Deploy, standings: Mapping[Node, Standing]) -> Mapping[str, Tried]:
-        if deploy.step is not Step.TRY or not standings:
+        paths = paths_to_try(deploy, Verdict.sum_of(each.verdict for each in standings.values()))
+        if not paths or not standings:
             return {}
-        balancer = max(standings, key=lambda each: standings[each].new_up)
-        for path in (each for each in deploy.paths if each not in self.tried):
+        balancer = max(standings, key=lambda each: (standings[each].new_up, standings[each].rehearses))
+        for path in (each for each in paths if each not in self.tried):
             payload = deploy_query.try_payload(deploy.switch.id, path)
             responses = await self.cluster.ask(deploy_query.TRY, payload, [balancer])
-            if tried := deploy_query.tried_in(responses.get(balancer.name, b"")):
+            if tried := deploy_query.tried_in(responses.get(balancer.name, b""), path, deploy.switch):
                 self.tried[path] = tried
         return self.tried
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 from rosterd.errors import NodeInUse, SerfError, TooLittleTraffic
 from rosterd.releases.comparison import Comparison, Judgement
 from rosterd.releases.counters import Sample
-from rosterd.releases.verdict import ENOUGH
+from rosterd.releases.error_rates import ENOUGH
 from rosterd.serf.node_names import Node
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.watch_query import QUERY, Counted, counted_in, payloads_for

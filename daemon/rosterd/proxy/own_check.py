@@ -63,8 +63,7 @@ async def _connection(
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     check = service.check
     async with asyncio.timeout(check.timeout_s):
-        minute = int(time.monotonic() // 60)
-        context = await asyncio.to_thread(_context, tls, service.protocol, minute) if tls else None
+        context = await tls_context(tls, service.protocol) if tls else None
         async with asyncio.timeout(CONNECT_WITHIN_S):
             reader, writer = await asyncio.open_connection(
                 str(server.address), check.port or server.port, ssl=context, server_hostname=tls and tls.name
@@ -73,6 +72,10 @@ async def _connection(
             yield reader, writer
         finally:
             writer.close()
+
+
+async def tls_context(tls: ServerTlsSettings, protocol: str) -> ssl.SSLContext:
+    return await asyncio.to_thread(_context, tls, protocol, int(time.monotonic() // 60))
 
 
 @lru_cache(maxsize=32)

@@ -1,4 +1,4 @@
-"""Requests a path from both versions of a deploy before its switch, and responds to the query for that."""
+"""Rehearses a path on both versions of a deploy before its switch, and responds to the query for that."""
 
 from __future__ import annotations
 
@@ -12,15 +12,25 @@ from rosterd.reconcile.report import Report
 from rosterd.reconcile.watches.deploy_watch import DeployWatch
 from rosterd.reconcile.watches.deploys import Deploys
 from rosterd.releases.deploy_query import asked_to_try, try_answer
-from rosterd.releases.standing import NO_RESPONSE, Tried, is_served
+from rosterd.releases.rehearsal import (
+    ATTEMPTS,
+    FRONT_PAGE,
+    HEALTH_CHECK,
+    Tried,
+    Visit,
+    compare,
+    compare_statuses,
+    prefix_of,
+    remembered,
+)
+from rosterd.releases.routes import NO_RESPONSE, is_served
 from rosterd.releases.switch import Side
+from rosterd.releases.verdict import HANG_FACTOR, HANG_S
 from rosterd.serf.server_use_query import refusal_of
+from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings
 
-ATTEMPTS: Final = 3
-"""A version that fails some requests at random, as the old one may too, rarely fails this many in a row."""
-
-WITHIN_S: Final = 10.0
+MAX_WITHIN_S: Final = 30.0
 QUICK_S: Final = 0.2
 MAX_KEPT: Final = 100
 
@@ -52,40 +62,90 @@ class TrialRequests:
         return try_answer(trial.result())
 
     async def _try(self, watch: DeployWatch, path: str) -> Tried | None:
-        """Return the statuses of an old server and of the worst new one. Without a path, each gets its health check.
+        """Return the result of the worst new server.
 
         None while no poll has seen a new server up: the script asks HAProxy itself, and may know it earlier.
         """
         services = [each for each in self._services() if each.name in watch.counted_services]
-        if not path:
+        if path == HEALTH_CHECK:
             services = [each for each in services if each.check.type == "request"]
         if not services:
             return Tried(NO_RESPONSE, NO_RESPONSE)
-        service = max(services, key=lambda each: len(_prefix_of(each, path)))
-        old, new = list(self._servers(watch, service, Side.OLD))[:1], list(self._servers(watch, service, Side.NEW))
-        if old and not new:
+        services = [each for each in services if any(self._servers(watch, each, Side.NEW))]
+        if not services:
             return None
-        statuses = await asyncio.gather(*(self._status(watch, service, server, path) for server in (*old, *new)))
-        of_new = statuses[len(old) :]
-        worst = next((each for each in of_new if not is_served(each)), max(of_new, default=NO_RESPONSE))
-        return Tried(statuses[0] if old else NO_RESPONSE, worst)
+        nearest = max(services, key=lambda each: len(prefix_of(each, path)))
+        if path == HEALTH_CHECK or not watch.switch.is_watched:
+            return await self._ask_once(watch, nearest, path)
+        if path != FRONT_PAGE:
+            return await self._rehearse(watch, nearest, path)
+        return _worst(await asyncio.gather(*(self._rehearse(watch, each, self._front_page(each)) for each in services)))
 
     def _servers(self, watch: DeployWatch, service: ServiceSettings, side: Side) -> Iterator[Server]:
+        if side is Side.OLD and watch.switch.holds_requests:  # it is stopped, whatever its last check has said
+            return
         lines = self._report().decided.lines.get(service.name, {})
-        seats = (seat for seat in watch.seats.get(service.name, ()) if seat.side is side and seat.is_up)
-        return (lines[seat.name] for seat in seats if seat.name in lines)
+        for seat in watch.seats.get(service.name, ()):
+            can_answer = seat.is_up if side is Side.NEW else seat.can_stand_in
+            if seat.side is side and can_answer and seat.name in lines:
+                yield lines[seat.name]
+
+    def _routed(self, service: ServiceSettings) -> ServiceSettings:
+        """A canary has the routes and the rules of its main service."""
+        main = next((each for each in self._services() if each.name == service.canary_of), None)
+        if main is None:
+            return service
+        return main.model_copy(update={"protocol": service.protocol, "server_tls": service.server_tls})
+
+    def _front_page(self, service: ServiceSettings) -> str:
+        return min(self._routed(service).paths, key=len, default="").rstrip("/") + "/"
+
+    @property
+    def _scheme(self) -> str:
+        """An application that redirects all plain HTTP would otherwise show nothing of itself."""
+        return "https" if self._report().tls.is_on else "http"
+
+    async def _rehearse(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
+        from rosterd.reconcile.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
+
+        report, routed = self._report(), self._routed(service)
+        router = Router(report.services, report.unrouted, report.service_table.fences)
+        names = [name.lower() for name in routed.hosts if "*" not in name]
+
+        def is_routed(host: str, path: str) -> bool:
+            return any(owner == routed.name for _, owner in router.matching(host, path)[:1])
+
+        def address_for(server: Server) -> str:
+            own = watch.names.get((service.name, server.name)) or names or [service.check.host or "localhost"]
+            return f"{self._scheme}://{own[0]}{path}"
+
+        new_servers, within_s = list(self._servers(watch, service, Side.NEW)), HANG_S
+        if old_server := next(self._servers(watch, service, Side.OLD), None):
+            browser = Browser(old_server, routed, names, is_routed)
+            old: Visit | None = await browser.visit(address_for(old_server))
+            within_s = min(MAX_WITHIN_S, max(HANG_S, HANG_FACTOR * browser.slowest_s))
+        else:
+            old = remembered(path, watch.evidence.get(service.name))
+        visits = (Browser(each, routed, names, is_routed, within_s).visit(address_for(each)) for each in new_servers)
+        return _worst([compare(path, old, new, watch.switch) for new in await asyncio.gather(*visits)])
+
+    async def _ask_once(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
+        old, new = list(self._servers(watch, service, Side.OLD))[:1], list(self._servers(watch, service, Side.NEW))
+        statuses = await asyncio.gather(*(self._status(watch, service, server, path) for server in (*old, *new)))
+        of_old = statuses[0] if old else NO_RESPONSE
+        asked = path or service.check.path or "/"
+        return _worst([compare_statuses(asked, of_old, each, watch.switch) for each in statuses[len(old) :]])
 
     async def _status(self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str) -> int:
+        host = watch.check_host_of((service.name, server.name)) or service.check.host
         if path:
-            stripped = path.removeprefix(_prefix_of(service, path)) if service.strip_path else path
-            host = service.check.host or "localhost"
-            request = {"method": "GET", "path": f"/{stripped.removeprefix('/')}", "host": host, "port": None}
+            stripped = path.removeprefix(prefix_of(service, path)) if service.strip_path else path
+            host = host or "localhost"
+            request = {"method": "GET", "path": f"/{stripped.removeprefix('/')}", "port": None}
         else:
             request = {"path": watch.check_path_of((service.name, server.name)) or service.check.path}
-        check = service.check.model_copy(update={**request, "timeout_s": WITHIN_S})
-        # An application that redirects all plain HTTP would otherwise show nothing of itself.
-        scheme = "https" if self._report().tls.is_on else "http"
-        headers = {"user-agent": "rosterd-deploy", "x-forwarded-proto": scheme} if path else {}
+        check = service.check.model_copy(update={**request, "host": host, "timeout_s": HANG_S})
+        headers = {"user-agent": "rosterd-deploy", "x-forwarded-proto": self._scheme} if path else {}
         status = NO_RESPONSE
         for _ in range(ATTEMPTS):
             status = await status_of(server, service.model_copy(update={"check": check}), headers)
@@ -94,7 +154,6 @@ class TrialRequests:
         return status
 
 
-def _prefix_of(service: ServiceSettings, path: str) -> str:
-    """Return the longest of the service's `paths` that leads to this one."""
-    plain = f"{path.partition('?')[0]}/"
-    return max((each for each in service.paths if plain.startswith(f"{each}/")), key=len, default="")
+def _worst(results: Sequence[Tried]) -> Tried:
+    nothing = Tried(NO_RESPONSE, NO_RESPONSE)
+    return max(results, key=lambda each: (each.is_worse, not is_served(each.new)), default=nothing)

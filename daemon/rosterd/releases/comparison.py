@@ -4,7 +4,7 @@ If both sides are equally good, an error falls on the new servers as often as a 
 likelihood ratio test of that against `FACTOR` times as many errors. It may be evaluated after every request: the chance
 that it ever calls equal servers worse is below 1 in `ODDS`, whatever the error rate.
 
-Two rules of `verdict` decide sooner where the old servers do well: a few errors against none, and refusals of most
+Two rules of `error_rates` decide sooner where the old servers do well: a few errors against none, and refusals of most
 requests.
 
 Requests are compared in short batches, each with its own share of new requests. So slow start, a reload, a balancer
@@ -18,9 +18,9 @@ from enum import StrEnum
 from math import log
 from typing import Final
 
-from rosterd.releases import verdict
+from rosterd.releases import error_rates
 from rosterd.releases.counters import NOTHING, Sample, total
-from rosterd.releases.verdict import ENOUGH
+from rosterd.releases.error_rates import ENOUGH
 
 FACTOR: Final = 4
 ODDS: Final = 100
@@ -70,7 +70,7 @@ class Comparison:
     @property
     def failures(self) -> tuple[Sample, Sample]:
         """Both sides, with refusals as errors if the new servers refuse most requests."""
-        if not self.new.refusals or self.new.served > (1 - verdict.MOST) * self.new.total:
+        if not self.new.refusals or self.new.served > (1 - error_rates.MOST) * self.new.total:
             return self.new, self.old
         new, old = (Sample(side.total, side.total - side.served) for side in (self.new, self.old))
         return new, old
@@ -81,12 +81,12 @@ class Comparison:
         all_new, old = self.failures
         uncompared = all_new.total - self.compared
         new = Sample(self.compared, all_new.errors - uncompared)
-        if new.errors < verdict.MIN_ERRORS or old.ratio > 1 - verdict.MOST:
+        if new.errors < error_rates.MIN_ERRORS or old.ratio > 1 - error_rates.MOST:
             return 0.0
-        refuses_most = verdict.refuses_most(self.new.refusals, self.new.total - self.new.refusals)
+        refuses_most = error_rates.refuses_most(self.new.refusals, self.new.total - self.new.refusals)
         if self.old.errors and not refuses_most:  # an outage explains errors, but no refusals
             return 0.0
-        return verdict.log_odds(new, old, verdict.ANY_RATE)
+        return error_rates.log_odds(new, old, error_rates.ANY_RATE)
 
     @property
     def is_one_sided(self) -> bool:
@@ -105,7 +105,7 @@ class Comparison:
 
     def judgement(self, tests: int = 1) -> Judgement:
         """Judge one of so many `tests`, which share the chance of a false alarm."""
-        if self.evidence >= log(ODDS * tests) or self._log_odds >= log(verdict.ODDS * tests):
+        if self.evidence >= log(ODDS * tests) or self._log_odds >= log(error_rates.ODDS * tests):
             return Judgement.WORSE
         return Judgement.NOT_WORSE if self.progress >= 1 else Judgement.TOO_LITTLE_TRAFFIC
 

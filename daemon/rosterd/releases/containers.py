@@ -10,13 +10,15 @@ host whose engine does not respond has the word `HOST,lost`.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from string import digits
 from typing import Final
 from urllib.parse import unquote_plus
 
 from rosterd.model import Member
+from rosterd.values import as_clients_send
+from rosterd_node import declaration
 from rosterd_node.tags import CONTAINER, REGISTRAR
 
 STARTING: Final = "starting"
@@ -79,7 +81,8 @@ def engines_in(
 ) -> Engines:
     """Raises ValueError. Fields that a later script appends are ignored."""
     containers, lost = [], set()
-    for word in words:
+    # Docker's client 29 prints these two words as the address of a stopped container.
+    for word in " ".join(words).replace("invalid IP", "").split():
         match word.split(","):
             case [host, "lost"]:
                 lost.add(int(host))
@@ -107,10 +110,22 @@ def refs_of(containers: Iterable[Container]) -> tuple[str, ...]:
 
 
 def replicas_elsewhere(own: Collection[Member], members: Iterable[Member]) -> list[str]:
-    """Return the nodes of other containers that have the Compose project and service of one of `own`."""
+    """Return the nodes of other containers that have the Compose project, service and site of one of `own`."""
     services = {_compose_service(each) for each in own}
     others = (each for each in members if REGISTRAR in each.tags and each not in own)
-    return sorted(each.node for each in others if _compose_service(each) in services)
+    replicas = (each for each in others if _compose_service(each) in services)
+    names = {name for each in own for name in names_in(each.tags)}
+    return sorted(each.node for each in replicas if not names_in(each.tags) or names.intersection(names_in(each.tags)))
+
+
+def names_in(tags: Mapping[str, str]) -> tuple[str, ...]:
+    """Return names by which the site of these tags can be asked, whole ones first."""
+    try:
+        site = declaration.parse({"role": "site", "hosts": tags["hosts"]}, as_clients_send)
+    except (KeyError, declaration.DeclarationError):
+        return ()
+    names = site.hosts if site else ()
+    return tuple(name.replace("*", "www") for name in sorted(names, key=lambda name: ("*" in name, name)))
 
 
 def _compose_service(member: Member) -> str:

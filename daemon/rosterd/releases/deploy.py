@@ -23,21 +23,21 @@ from enum import StrEnum
 from typing import Final
 
 from rosterd.model import AdminState
+from rosterd.releases import deploy_words
 from rosterd.releases.containers import STARTING, UNHEALTHY, Container, Engines, refs_of
-from rosterd.releases.standing import NO_RESPONSE, Conflict, Standing, Tried, is_served
-from rosterd.releases.switch import MAX_REPLICAS, Phase, Switch
-from rosterd.releases.verdict import ENOUGH, Evidence
+from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
+from rosterd.releases.standing import Conflict, Standing
+from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Switch
+from rosterd.releases.verdict import MAX_WATCH_S, Verdict
 from rosterd_node.route_syntax import check_path
 from rosterd_node.tags import switch as switch_in
 
 DONE, FAILED, REFUSED = 0, 1, 2
 """The exit codes of the script."""
 
-MIN_WATCH_S: Final = 25.0
-"""However many requests come, a version that crashes soon after its start should do so while the old one is there."""
-WATCH_S: Final = 60.0
-MAX_WATCH_S: Final = 180.0
-"""The limit while some errors are neither explained nor enough for a verdict."""
+REHEARSAL_S: Final = 130.0
+"""Time for three attempts on each version, at a page that hangs."""
+TELL_EVERY_S: Final = 15.0
 
 PAGE_LOAD_S: Final = 2.0
 """A version answers for its files at least this long after its last page."""
@@ -47,8 +47,6 @@ END_S: Final = 5.0
 PAUSE_S: Final = 5.0
 """While new requests are held, running ones get this long to end. A WebSocket never would."""
 
-HEALTH_CHECK: Final = ""
-"""Among the paths to try, it stands for the health check of each version."""
 MAX_PATH: Final = 500
 """It has to fit into a Serf query."""
 
@@ -95,6 +93,7 @@ class Options:
     stops_first: bool = False
     only_recovers: bool = False
     """Finish or undo an abandoned deploy, and begin none."""
+    closes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +113,9 @@ class Deploy:
     exit_code: int = DONE
     verdict: str = ""
     """What speaks against the new version. It is told at DROP, once an unreachable host is ruled out as the cause."""
+    rehearsed: tuple[str, ...] = ()
+    silent_since: float | None = None
+    told_at: float = 0.0
 
     @property
     def is_recovery(self) -> bool:
@@ -166,8 +168,8 @@ class Facts:
         return bool(self.standings) and not self.silent and all(each.is_settled for each in self.standings.values())
 
     @property
-    def evidence(self) -> Evidence:
-        return Evidence.sum_of(each.evidence for each in self.standings.values())
+    def verdict(self) -> Verdict:
+        return Verdict.sum_of(each.verdict for each in self.standings.values())
 
     @property
     def silence(self) -> str:
@@ -207,7 +209,37 @@ def begin(options: Options, now: float) -> Deploy:
     return Deploy(options, options.switch, now)
 
 
+def paths_to_try(deploy: Deploy, verdict: Verdict) -> tuple[str, ...]:
+    """During the watch, a page that gets no response is rehearsed too, if its reads may be repeated."""
+    if deploy.step is Step.TRY:
+        return deploy.paths
+    stalled = verdict.notes.get("stalled")
+    if stalled and deploy.step is Step.WATCH and deploy.switch.falls_back and not _why_not_paths([stalled]):
+        return (stalled,)
+    return ()
+
+
 def advance(deploy: Deploy, facts: Facts) -> Decision:
+    decision = _decide(deploy, facts)
+    is_waiting = decision == Decision(deploy)
+    if is_waiting and facts.now >= max(deploy.since, deploy.told_at) + TELL_EVERY_S:
+        message = f"after {facts.now - deploy.since:.0f} s: {_awaited(deploy, facts)}"
+        return Decision(replace(deploy, told_at=facts.now), (message,))
+    return decision
+
+
+def _awaited(deploy: Deploy, facts: Facts) -> str:
+    if facts.conflict:
+        return f"waiting for the lock of {facts.conflict.switch.owner}"
+    if facts.silence or facts.problems:
+        return facts.silence or facts.problems[0]
+    if deploy.step is Step.WATCH:
+        return deploy_words.watching(facts.verdict, deploy.options.watch_s)
+    awaited = {Step.AWAIT: "the new containers", Step.TRY: "the rehearsal", Step.WARM: "the slow start"}
+    return f"waiting for {awaited.get(deploy.step, 'the balancers')}"
+
+
+def _decide(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.step not in (Step.LOCK, Step.END) and facts.conflict and not facts.conflict.is_abandoned:
         message = f"failed: this run has lost its lock to {facts.conflict.switch.owner}, which clears up after it"
         return Decision(deploy, (message,), exit_code=FAILED)
@@ -289,17 +321,19 @@ def _why_refused(deploy: Deploy, engines: Engines) -> str:
     idle = set(range(len(deploy.options.hosts))) - {each.host for each in engines.running}
     if idle and not deploy.options.is_rollback and not deploy.options.is_of_project:
         return f"the service has no running container{_on(deploy, min(idle))}: start it with `docker compose up -d`"
-    return _why_not_paths(deploy.options.paths)
+    if len(deploy.options.closes) > MAX_CLOSED:
+        return f"--closes is given more than {MAX_CLOSED} times: name a path that has the others below it"
+    return _why_not_paths(deploy.options.paths) or _why_not_paths(deploy.options.closes, "--closes")
 
 
-def _why_not_paths(paths: Sequence[str]) -> str:
+def _why_not_paths(paths: Sequence[str], source: str = "--try, or the label rosterd.try") -> str:
     for path in paths:
         try:
             check_path(path)
         except ValueError as error:
-            return f"--try, or the label rosterd.try: {error}"
+            return f"{source}: {error}"
         if len(path) > MAX_PATH:
-            return f"--try, or the label rosterd.try: a path has more than {MAX_PATH} characters"
+            return f"{source}: a path has more than {MAX_PATH} characters"
     return ""
 
 
@@ -370,8 +404,8 @@ def _why_worse(deploy: Deploy, facts: Facts) -> str:
     undone = [name for name, each in facts.standings.items() if each.phase in (Phase.UNDONE, Phase.DROPPED)]
     if undone and not facts.standings[undone[0]].new_up:
         return _NONE_PASSES
-    if undone or (deploy.switch.is_watched and deploy.step is not Step.RETIRE and facts.evidence.is_worse):
-        return _worse(facts)
+    if undone or (deploy.switch.is_watched and deploy.step is not Step.RETIRE and facts.verdict.why_worse):
+        return deploy_words.worse(facts.verdict)
     return ""
 
 
@@ -386,13 +420,14 @@ def _await(deploy: Deploy, facts: Facts) -> Decision:
     if any(each.health == STARTING for each in new):
         if not strangers and not problems and not facts.are_engines_fresh:
             return Decision(deploy, commands=(LOOK,))
-        problems = ["Docker's HEALTHCHECK still calls a new container `starting`: see its interval, or raise --wait"]
+        problems = ["Docker's HEALTHCHECK still calls a new container `starting`: see its interval"]
     elif strangers:
         problems.append(f"{_names(deploy, strangers)} has not joined the cluster: {_REGISTRAR_SAYS}")
     if not problems:
         return Decision(deploy.at(Step.TRY, facts.now))
     if facts.now >= deploy.since + deploy.options.wait_s:
-        return _fail(deploy, facts, *problems)
+        remedy = f"not ready in {deploy.options.wait_s:g} s: if the app needs longer to start, raise --wait"
+        return _fail(deploy, facts, *problems, remedy)
     return Decision(deploy)
 
 
@@ -409,28 +444,22 @@ def _take_new(deploy: Deploy, facts: Facts) -> Decision:
     if reason := _why_not_paths(paths):
         return _fail(deploy, facts, f"{reason}; commas separate the label's paths, so write one within a path as %2C")
     switch = replace(deploy.switch, falls_back=deploy.switch.falls_back and falls_back)
-    paths = (HEALTH_CHECK, *paths) if switch.is_watched else paths
+    if switch.is_watched:
+        paths = tuple(dict.fromkeys((FRONT_PAGE, *paths, HEALTH_CHECK)))
     message = f"waiting up to {deploy.options.wait_s:g} s for every balancer to reach {_names(deploy, new)}"
     return Decision(replace(deploy, switch=switch, new=refs_of(new), paths=paths, since=facts.now), (message,))
 
 
 def _try(deploy: Deploy, facts: Facts) -> Decision:
     if missing := [path for path in deploy.paths if path not in facts.tried]:
-        if facts.now < deploy.since + deploy.options.wait_s:
+        if facts.now < deploy.since + max(deploy.options.wait_s, 0 if facts.silence else REHEARSAL_S):
             return Decision(deploy)
-        return _fail(deploy, facts, f"no balancer has tried {missing[0] or 'the health check'} in time")
-    messages = []
-    for path in deploy.paths:
-        tried = facts.tried[path]
-        statuses = f"the new version gives {_status(tried.new)}, the old one {_status(tried.old)}"
-        if tried.is_worse and path == HEALTH_CHECK:
-            remedy = "if that is intended, name another path in the label rosterd.check"
-            return _reject(deploy, facts, f"worse than the old version: to the health check, {statuses}; {remedy}")
-        if tried.is_worse:
-            return _reject(deploy, facts, f"worse than the old version: to GET {path}, {statuses}")
-        if path != HEALTH_CHECK:
-            messages.append(f"{'tried' if is_served(tried.new) else 'warning: tried'} GET {path}: {statuses}")
-    return Decision(deploy.at(Step.ARM, facts.now, Phase.READY), tuple(messages))
+        return _fail(deploy, facts, f"no balancer has tried {missing[0] or 'the health check'} in time: raise --wait")
+    results = {path: facts.tried[path] for path in deploy.paths}
+    if failure := deploy_words.failed_rehearsal(results):
+        return _reject(deploy, facts, failure)
+    rehearsed = replace(deploy, rehearsed=deploy_words.rehearsed(results))
+    return Decision(rehearsed.at(Step.ARM, facts.now, Phase.READY), tuple(deploy_words.of_rehearsal(results)))
 
 
 def _arm(deploy: Deploy, facts: Facts) -> Decision:
@@ -474,15 +503,25 @@ def _await_balancers(deploy: Deploy, facts: Facts, extra_s: float = 0.0) -> Deci
 
 
 def _watch(deploy: Deploy, facts: Facts) -> Decision:
-    watched_s, evidence = facts.now - deploy.since, facts.evidence
+    watched_s = facts.now - deploy.since
     if not deploy.switch.is_watched:
         return _pass(deploy, facts) if watched_s >= PAGE_LOAD_S else Decision(deploy)
-    needed_s = watch_length_s(evidence, deploy.options.watch_s)
-    if watched_s < needed_s or (facts.silence and watched_s < needed_s + SETTLE_S):
+    if failure := deploy_words.failed_rehearsal(facts.tried):
+        return _reject(deploy, facts, f"{failure}\n{deploy_words.visitors_got(facts.verdict)}")
+    if facts.silence:
+        return _watch_in_silence(deploy, facts)
+    if watched_s < facts.verdict.watch_length_s(deploy.options.watch_s):
+        return Decision(replace(deploy, silent_since=None))
+    return _pass(deploy, facts, *deploy_words.kept(facts.verdict, deploy.rehearsed))
+
+
+def _watch_in_silence(deploy: Deploy, facts: Facts) -> Decision:
+    """A silent balancer may have all the evidence, so the watch goes on as it does in doubt."""
+    if deploy.silent_since is None:
+        return Decision(replace(deploy, silent_since=facts.now))
+    if facts.now < max(deploy.since + (deploy.options.watch_s or MAX_WATCH_S), deploy.silent_since) + SETTLE_S:
         return Decision(deploy)
-    if evidence.is_all_against:
-        return _reject(deploy, facts, _worse(facts))
-    return _pass(deploy, facts, *_findings(deploy, facts))
+    return _pass(deploy, facts, f"not verified: {facts.silence}")
 
 
 def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
@@ -494,35 +533,6 @@ def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
     if not old:
         return Decision(retire, findings)
     return Decision(retire, (*findings, f"draining {_names(deploy, old)}"))
-
-
-def watch_length_s(evidence: Evidence, limit_s: float | None) -> float:
-    """Return how long a watch with this evidence lasts; `limit_s` is None for the default."""
-    if evidence.is_suspect:
-        return limit_s or MAX_WATCH_S
-    if evidence.requests >= ENOUGH:
-        return min(MIN_WATCH_S, limit_s or MIN_WATCH_S)
-    if limit_s:
-        return limit_s
-    is_idle = not evidence.requests and not evidence.expected
-    return MIN_WATCH_S if is_idle else WATCH_S
-
-
-def _findings(deploy: Deploy, facts: Facts) -> list[str]:
-    evidence, is_tried = facts.evidence, any(deploy.paths)
-    if facts.silence:
-        lines = [f"not verified: {facts.silence}"]
-    elif evidence.requests >= ENOUGH and not evidence.is_suspect:
-        lines = [f"not worse than the old version: {evidence}"]
-    elif evidence.is_suspect:
-        lines = [f"not verified: too few requests to tell whether it is worse: {evidence}"]
-    elif evidence.requests or is_tried:
-        lines = [f"not verified: too little traffic to find rare errors: {evidence}"]
-    else:
-        lines = ["not verified: too little traffic, and no path to try: add --try PATH, or the label rosterd.try"]
-    if example := _example(facts):
-        lines.append(f"warning: the old version has answered for the new one, from which {example}")
-    return lines
 
 
 def _retire(deploy: Deploy, facts: Facts) -> Decision:
@@ -566,7 +576,7 @@ def _tell_verdict(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy, commands=(LOOK,))
     cause = _why_unreachable(deploy, facts)
     message = f"the new version was not judged, since {cause}" if cause else deploy.verdict
-    return Decision(replace(deploy, verdict=""), (message,))
+    return Decision(replace(deploy, verdict=""), tuple(message.splitlines()))
 
 
 def _why_unreachable(deploy: Deploy, facts: Facts) -> str:
@@ -712,19 +722,6 @@ def _slow_start_s(facts: Facts) -> float:
 
 def _command(verb: str, refs: Sequence[str]) -> tuple[str, ...]:
     return (f"{verb} {' '.join(refs)}",) if refs else ()
-
-
-def _worse(facts: Facts) -> str:
-    example = _example(facts)
-    return f"worse than the old version: {facts.evidence}" + (f"; for example, {example}" if example else "")
-
-
-def _example(facts: Facts) -> str:
-    return next((each.example for each in facts.standings.values() if each.example), "")
-
-
-def _status(status: int) -> str:
-    return "no response" if status == NO_RESPONSE else str(status)
 
 
 def _lost(deploy: Deploy, engines: Engines) -> str:

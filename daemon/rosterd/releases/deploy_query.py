@@ -3,8 +3,8 @@
 `rosterd-deploy` has a whole `Switch` as its payload. One query thus takes the lock, renews it, moves the deploy on, and
 brings a balancer up to date that has missed anything. The response is that balancer's `Standing`, or a `Conflict`.
 
-`rosterd-try` has the id of a deploy and a path, which is empty for the health check. A balancer then requests that path
-from both versions. It responds at once, and has the statuses when it is asked again later.
+`rosterd-try` has the id of a deploy and a path, which is empty for the health check. A balancer rehearses that path
+on both versions. It responds at once, and has the result when it is asked again later.
 
 Any member can send these queries, as any member can drain a node.
 """
@@ -16,10 +16,12 @@ import re
 from typing import Any, Final
 
 from rosterd.escaping import printable
-from rosterd.releases.standing import Conflict, Standing, Tried
+from rosterd.releases.counters import Sample
+from rosterd.releases.rehearsal import Tried, compare_statuses
+from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.switch import IDENTITY_LENGTH, MAX_REPLICAS, Phase, Switch
-from rosterd.releases.verdict import Evidence
-from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.system.stored_json import OF_DAMAGE
 from rosterd_node.route_syntax import check_path
 
@@ -38,12 +40,14 @@ def fields_of(switch: Switch) -> list[object]:
     """Return a switch as a list, since names of fields would take the room of members."""
     old, new = "".join(sorted(switch.old)), "".join(sorted(switch.new))
     options = int(switch.falls_back), int(switch.is_watched), int(switch.holds_requests)
-    return [switch.id, switch.name, switch.holder, switch.owner, int(switch.phase), old, new, *options]
+    for_verdict = int(switch.is_rollback), switch.watch_s, "".join(sorted(switch.closes))
+    return [switch.id, switch.name, switch.holder, switch.owner, int(switch.phase), old, new, *options, *for_verdict]
 
 
 def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
     """Raises an error of `OF_DAMAGE`. Fields that a later release appends are ignored."""
     switch_id, name, holder, owner, phase, old, new, falls_back, is_watched, *later = fields
+    holds_requests, is_rollback, watch_s, closes, *_ = later or (False, False, 0, "")
     return Switch(
         id=_word(switch_id, 16),
         name=_word(name, MAX_NAME),
@@ -54,7 +58,10 @@ def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
         new=_identities(new),
         falls_back=bool(falls_back),
         is_watched=bool(is_watched),
-        holds_requests=bool(later and later[0]),
+        holds_requests=bool(holds_requests),
+        is_rollback=bool(is_rollback),
+        watch_s=int(_number(watch_s)),
+        closes=_identities(closes),
     )
 
 
@@ -73,15 +80,21 @@ def switch_in(payload: bytes) -> Switch:
 def answer_of(answer: Standing | Conflict) -> bytes:
     if isinstance(answer, Conflict):
         return _encoded({"other": fields_of(answer.switch), "silent_s": round(answer.silent_s, 1)})
+    verdict = answer.verdict
+    notes = {kind: verdict.notes[kind][:MAX_TEXT] for kind in NOTES if kind in verdict.notes}
     fields = {
         "phase": int(answer.phase),
         "settled": answer.is_settled,
         "up": [answer.old_up, answer.new_up],
         "slow_start_s": answer.slow_start_s,
         "no_fallback": answer.no_fallback[:MAX_TEXT],
-        "evidence": answer.evidence,
-        "example": answer.example[:MAX_TEXT],
+        "evidence": _numbers_of(verdict),
+        "example": "",
+        "got": [verdict.got.get(outcome, 0) for outcome in OUTCOMES],
+        "notes": notes,
     }
+    while notes and len(_encoded(fields)) > MAX_PAYLOAD:
+        notes.popitem()
     return _encoded(fields)
 
 
@@ -101,8 +114,8 @@ def answer_in(payload: bytes) -> Standing | Conflict | str:
             new_up=int(_number(new_up)),
             slow_start_s=_number(fields["slow_start_s"]),
             no_fallback=_text(fields["no_fallback"]),
-            evidence=_evidence(fields["evidence"]),
-            example=_text(fields["example"]),
+            verdict=_verdict_in(fields),
+            rehearses="notes" in fields,
         )
     except OF_DAMAGE:
         return "its response is invalid"
@@ -122,13 +135,21 @@ def asked_to_try(payload: bytes) -> tuple[str, str]:
 
 
 def try_answer(tried: Tried | None) -> bytes:
-    return _encoded({"statuses": tried and [tried.old, tried.new]})
+    if tried is None:
+        return _encoded({"statuses": None})
+    result = [tried.is_worse, tried.text[: 2 * MAX_TEXT], tried.closes[:MAX_TEXT]]
+    return _encoded({"statuses": [tried.old, tried.new], "result": result})
 
 
-def tried_in(payload: bytes) -> Tried | None:
+def tried_in(payload: bytes, path: str, switch: Switch) -> Tried | None:
     """Return None while the requests run."""
     try:
-        return Tried(*(int(_number(status)) for status in json.loads(payload)["statuses"]))
+        fields = json.loads(payload)
+        old, new = (int(_number(status)) for status in fields["statuses"])
+        if "result" not in fields:
+            return compare_statuses(path, old, new, switch)
+        is_worse, text, closes, *_ = fields["result"]
+        return Tried(old, new, is_worse is True, _text(text), _text(closes))
     except OF_DAMAGE:
         return None
 
@@ -159,8 +180,23 @@ def _text(value: str) -> str:
     return printable(value.encode(errors="replace"))
 
 
-def _evidence(numbers: list[float]) -> Evidence:
-    evidence = Evidence(*(int(_number(each)) for each in numbers[: len(Evidence._fields)]))
-    if evidence.baseline_errors > evidence.baseline:
+def _numbers_of(verdict: Verdict) -> list[int]:
+    """These are in the places that 0.4.0 reads. It gets no refusals, which it would judge by its own rule."""
+    new, old, rescued = verdict.new, verdict.old, verdict.got.get("rescued", 0)
+    return [new.served, 0, new.errors, 0, 0, int(verdict.expects_requests), 0, 0, 0, rescued, old.total, old.errors]
+
+
+def _verdict_in(fields: Any) -> Verdict:  # noqa: ANN401  any JSON value
+    numbers = [int(_number(each)) for each in fields["evidence"]]
+    served, _, errors, _, refused, expected, _, _, unanswered, rescued, old_total, old_errors, *_ = numbers
+    if old_errors > old_total:
         raise ValueError("more errors than requests")
-    return evidence
+    got = fields.get("got", [served, rescued, refused, max(0, errors - rescued), unanswered])
+    notes = fields.get("notes", {"rescued": fields["example"]})
+    return Verdict(
+        new=Sample(served + errors, errors),
+        old=Sample(old_total, old_errors),
+        expects_requests=expected > 0,
+        got={outcome: int(_number(number)) for outcome, number in zip(OUTCOMES, got, strict=False) if number},
+        notes={kind: _text(notes[kind]) for kind in NOTES if notes.get(kind)},
+    )

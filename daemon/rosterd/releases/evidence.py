@@ -1,75 +1,38 @@
-"""Collects the evidence on a new version in one service, from HAProxy's counters and its table of fallbacks. Pure.
-
-The counters of the new servers have all their requests. The table says what became of the reads that they failed:
-
-    SERVICE/failed/ID/STATUS            the server with this id failed a read, which is tried again
-    SERVICE/both/ID/STATUS/ID           the second server failed it too
-    SERVICE/served/ID/STATUS/ID/PATH    the second server served it
-    SERVICE/asset/ID                    a server served a script, a style sheet, an image or a font
-
-A failure that is not in the table, such as that of a write, can only be compared with the old version's usual rate.
-"""
+"""What both versions of a service have answered, in all and by route. `verdict` judges it. Pure."""
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from rosterd.releases.counters import NOTHING, Sample, total
-from rosterd.releases.verdict import Evidence
+from rosterd.releases.routes import Answered, Retried, Route, Sent, event_in, is_error, is_served
 
-TABLE: Final = "rosterd:fallbacks"
+MAX_ROUTES: Final = 1000
+MAX_WAITING: Final = 100
+NEARLY_ALL: Final = 0.8
 
 HALF_LIFE_S: Final = 600.0
 MAX_USUAL: Final = 2000
 MIN_USUAL: Final = 100
 MAX_LIFETIME: Final = 300
 
-_FILE: Final = re.compile(r"\.(?!(html?|php|aspx?|jsp)$)[a-z0-9]{2,5}$", re.IGNORECASE)
-_HASH: Final = re.compile(
-    r"(?<![A-Za-z])[0-9a-f]{5,}(?![A-Za-z])"  # main.3f2a9c.js
-    r"|[-.][\w-]{8}\.\w+(\.map)?$"  # index-BxK3_9aZ.js
-    r"|[-./](?=\w*[0-9A-Z])\w{8,}[./]"  # /_next/static/Xk29dLm3/manifest.js
-)
-
-
-def is_hashed_file(path: str) -> bool:
-    """Return whether a path has the form that build tools give to a file whose name changes with its content."""
-    return bool(_FILE.search(path) and _HASH.search(path))
-
 
 class Usual(NamedTuple):
-    """The recent requests of a service, of which older ones count less, and the seconds in which they came."""
+    """The recent requests of a service, of which older ones count less."""
 
     requests: float = 0.0
     errors: float = 0.0
-    refusals: float = 0.0
-    seconds: float = 0.0
-    served_squares: float = 0.0
-    second_squares: float = 0.0
 
     def after(self, sample: Sample, seconds: float) -> Usual:
         kept = min(0.5 ** (seconds / HALF_LIFE_S), MAX_USUAL / max(1.0, self.requests))
-        added = (*sample, seconds, sample.served**2, seconds**2)
-        return Usual(*(kept * before + now for before, now in zip(self, added, strict=True)))
+        return Usual(kept * self.requests + sample.total, kept * self.errors + sample.errors)
 
     @property
     def sample(self) -> Sample:
-        return Sample(round(self.requests), round(self.errors), round(self.refusals))
-
-    @property
-    def served_per_s(self) -> float:
-        return self.sample.served / max(1.0, self.seconds)
-
-    @property
-    def visits_per_s(self) -> float:
-        """The rate of independent arrivals. A page brings many requests at once, which shows in their variance."""
-        variance = self.served_squares - self.served_per_s**2 * self.second_squares
-        requests_per_visit = max(1.0, variance / max(1, self.sample.served))
-        return self.served_per_s / requests_per_visit
+        return Sample(round(self.requests), round(self.errors))
 
 
 def baseline_of(usual: Sample, lifetime: Sample) -> Sample:
@@ -81,84 +44,163 @@ def baseline_of(usual: Sample, lifetime: Sample) -> Sample:
 
 
 @dataclass(slots=True)
-class Count:
-    """The running totals of one service. `usual` and `baseline` are of the old version."""
+class Answers:
+    """Those of one version on one route. `times` counts the served ones by the seconds within which they came."""
 
-    usual: Usual = field(default_factory=Usual)
+    served: int = 0
+    errors: int = 0
+    refused: int = 0
+    times: Counter[float] = field(default_factory=Counter)
+
+    def add(self, answer: Answered, number: int) -> None:
+        if answer.route.is_served_by(answer.status):
+            self.served += number
+            self.times[answer.within_s] += number
+        elif is_error(answer.status):
+            self.errors += number
+        else:
+            self.refused += number
+
+    @property
+    def total(self) -> int:
+        return self.served + self.errors + self.refused
+
+    @property
+    def works(self) -> bool:
+        return self.served > NEARLY_ALL * self.total
+
+    @property
+    def is_broken(self) -> bool:
+        return self.errors > 0 and not self.served
+
+
+@dataclass(slots=True)
+class Record:
+    """One route. A miss is a request that the new version has not served, while the old one did, or used to."""
+
+    old: Answers = field(default_factory=Answers)
+    new: Answers = field(default_factory=Answers)
+    misses: int = 0
+    """Those in a row, of the kind of `status`: errors or refusals."""
+    status: int = 0
+    missed_at: float = 0.0
+    waiting: list[float] = field(default_factory=list)
+    """When the requests began that have no response, since the last one that was served."""
+
+    def miss(self, status: int, number: int, now: float) -> None:
+        if is_error(status) != is_error(self.status):
+            self.misses = 0
+        self.misses += number
+        self.status, self.missed_at = status, now
+
+
+@dataclass(slots=True)
+class Evidence:
+    """`baseline` has the old version's requests, and `recent` is how many of them came in about a quarter of an hour.
+
+    The totals come from the counters of servers, which also have broken connections and need nothing of the template.
+    """
+
     baseline: Sample = NOTHING
-    example: str = ""
-    """A read that only the old version has served."""
-    unanswered: int = 0
-    _new: Sample = NOTHING
-    _reads: Counter[str] = field(default_factory=Counter)
-    _switched_s: float = 0.0
-    _excused: int = 0
+    recent: int = 0
+    routes: dict[Route, Record] = field(default_factory=dict)
+    errors: int = 0
+    """Those of the new version that the old one does not share."""
+    got: Counter[str] = field(default_factory=Counter)
+    """What visitors have got since the switch: served, rescued, refused or failed."""
+    examples: dict[str, Route] = field(default_factory=dict)
     _is_outage: bool = False
 
-    def note_old(self, sample: Sample, seconds: float) -> None:
-        """Add what the old version has answered before the switch."""
-        self.usual, self.baseline = self.usual.after(sample, seconds), total((self.baseline, sample))
+    def note_old(self, sample: Sample, counts: Mapping[str, int], old: Container[int]) -> None:
+        """Add what the servers with these ids have answered before the switch."""
+        self.baseline = total((self.baseline, sample))
+        for key, number in sorted(counts.items(), key=lambda each: each[1]):  # the busiest routes are forgotten last
+            event = event_in(key)
+            if isinstance(event, Answered) and event.server in old:
+                self._record(event.route).old.add(event, number)
 
-    def note_time(self, seconds: float) -> None:
-        """Add time in which the new version has had all requests."""
-        self._switched_s += seconds
+    def note_new(self, sample: Sample, counts: Mapping[str, int], new: Container[int], now: float) -> None:
+        """Add one reading: the `sample` of the servers with the ids `new`, and what the keys of the table gained."""
+        self.got.update(served=sample.served, refused=sample.refusals, failed=sample.errors)
+        events = [(event_in(key), number) for key, number in counts.items()]
+        unrepeated_errors = sample.errors
+        self._is_outage = self._is_outage and not sample.served
+        for event, number in sorted(events, key=lambda each: _turn_of(each[0])):
+            match event:
+                case Sent(route):
+                    waiting = self._record(route).waiting
+                    waiting += [now] * min(number, MAX_WAITING - len(waiting))
+                case Retried(server, status) if not server or server in new:
+                    self.got[_counted_as(status)] -= number
+                    unrepeated_errors -= number if status >= 500 else 0
+                case Answered(after=Retried(server, status)) if not server or server in new:
+                    self._note_fallback(event, status, number, now)
+                case Answered(route, server, status, after=None) if server in new:
+                    self._note_answer(event, number, now)
+                    unrepeated_errors -= number if status >= 500 and self.routes[route].old.is_broken else 0
+                case Answered(route):
+                    del self._record(route).waiting[:number]
+        self.errors += min(0, unrepeated_errors) if self._is_outage else unrepeated_errors
 
-    def note_new(self, sample: Sample, table: Mapping[str, int], new: Container[int], old: Container[int]) -> None:
-        """Add what the new servers have answered, and what the keys of the table have gained, without the service."""
-        uncompared, shared = self._uncompared_errors, self._reads["shared errors"]
-        self._new = total((self._new, sample))
-        for key, number in table.items():
-            if kind := self._kind_of(key, new, old):
-                self._reads[kind] += number
-        # While both versions fail all reads, the cause is something that they share, and writes fail for it too.
-        if sample.served:
-            self._is_outage = False
-        elif self._reads["shared errors"] > shared:
-            self._is_outage = True
-        if self._is_outage:
-            self._excused += max(0, self._uncompared_errors - uncompared)
+    def forget_waiting(self) -> None:
+        """After a reload, their responses are counted by a worker that is no longer read."""
+        for record in self.routes.values():
+            record.waiting.clear()
 
-    def _kind_of(self, key: str, new: Container[int], old: Container[int]) -> str:
-        kind, *parts = key.split("/", 4)
-        numbers = [int(part) for part in parts[:3] if part.isdecimal()]
-        if not numbers or (numbers[0] and numbers[0] not in new):
-            return ""
-        match kind, numbers:
-            case "asset", [_]:
-                return "assets"
-            case "failed", [_, status]:
-                return "failed with errors" if status >= 500 else "failed with refusals"
-            case "both", [_, status, second] if second in old and status >= 500:
-                return "shared errors"
-            case "served", [_, status, second] if second in old:
-                return self._rescue(status, f"/{''.join(parts[3:])}")
-            case _:
-                return ""
+    def _note_answer(self, answer: Answered, number: int, now: float) -> None:
+        record = self._record(answer.route)
+        record.new.add(answer, number)
+        if answer.route.is_served_by(answer.status):
+            record.misses = 0
+            record.waiting.clear()
+            return
+        del record.waiting[:number]
+        self.got[_counted_as(answer.status)] -= number
+        self._note_got("failed" if is_error(answer.status) else "refused", answer.route, number)
+        if record.old.works and not (self._is_outage and is_error(answer.status)):
+            record.miss(answer.status, number, now)
 
-    def _rescue(self, status: int, path: str) -> str:
-        if status == 404 and is_hashed_file(path):
-            return "old files"
-        self.example = f"{path} gets {status}"
-        return "rescued errors" if status >= 500 else "rescued refusals"
+    def _note_fallback(self, answer: Answered, new_status: int, number: int, now: float) -> None:
+        record = self._record(answer.route)
+        del record.waiting[:number]
+        if is_served(answer.status):
+            self._note_got("rescued", answer.route, number)
+            record.miss(404 if is_served(new_status) else new_status, number, now)  # HTML in the place of a file
+            self.errors += number if new_status >= 500 else 0
+        elif is_error(answer.status) and is_error(new_status):
+            self._note_got("failed", answer.route, number)
+            record.misses = max(0, record.misses - number)
+            # What both versions share is down, such as the database, and writes fail for it too.
+            self._is_outage = self._is_outage or record.old.served + record.new.served > 0
+        else:
+            self._note_got("refused", answer.route, number)
+        record.old.add(answer, number)
+        if new_status >= 500:
+            self.baseline = total((self.baseline, Sample(number, number if answer.status >= 500 else 0)))
 
-    @property
-    def _uncompared_errors(self) -> int:
-        return max(0, self._new.errors - self._reads["failed with errors"])
+    def _note_got(self, outcome: str, route: Route, number: int) -> None:
+        self.got[outcome] += number
+        self.examples[outcome] = route
 
-    @property
-    def evidence(self) -> Evidence:
-        reads = self._reads
-        return Evidence(
-            served=self._new.served,
-            served_assets=reads["assets"],
-            errors=reads["rescued errors"] + max(0, self._uncompared_errors - self._excused),
-            refused=reads["rescued refusals"],
-            uncompared_refusals=max(0, self._new.refusals - reads["failed with refusals"]),
-            expected=round(self._switched_s * self.usual.served_per_s),
-            expected_visits=round(self._switched_s * self.usual.visits_per_s),
-            old_files=reads["old files"],
-            unanswered=self.unanswered,
-            rescued=reads["rescued errors"] + reads["rescued refusals"] + reads["old files"],
-            baseline=self.baseline.total,
-            baseline_errors=self.baseline.errors,
-        )
+    def _record(self, route: Route) -> Record:
+        """When there are too many routes, the one that has gone longest without a request is forgotten."""
+        record = self.routes[route] = self.routes.pop(route, None) or Record()
+        if len(self.routes) > MAX_ROUTES:
+            del self.routes[next(iter(self.routes))]
+        return record
+
+
+def _turn_of(event: Sent | Retried | Answered | None) -> int:
+    """The order within one reading is not known. Take the one that is kindest to the new version."""
+    if not isinstance(event, Answered):
+        return 0
+    if event.after:
+        return 1 if is_served(event.status) else 2
+    return 4 if event.route.is_served_by(event.status) else 3
+
+
+def _counted_as(status: int) -> str:
+    """Return what the counters of a server have taken a response for."""
+    if status >= 500:
+        return "failed"
+    return "refused" if status >= 400 else "served"

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Final
 
 from rosterd.releases.switch import Phase, Switch
-from rosterd.releases.verdict import Evidence
+from rosterd.releases.verdict import Verdict
 
 LEASE_S: Final = 30.0
 """A deploy that has been silent for this long has lost its lock. `rosterd-deploy` renews it every few seconds."""
 
 HOLD_S: Final = 12.0
 """Requests are held no longer than this for a deploy that has gone silent. Its host restarts the old version."""
-
-NO_RESPONSE: Final = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +28,9 @@ class Standing:
     slow_start_s: float = 0.0
     no_fallback: str = ""
     """Why the old version cannot answer for the new one; empty if it can."""
-    evidence: Evidence = Evidence()  # noqa: RUF009  a tuple
-    example: str = ""
+    verdict: Verdict = field(default_factory=Verdict)
+    rehearses: bool = True
+    """A balancer of 0.4.0 only compares statuses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,19 +67,9 @@ class Progress:
     switch: Switch
     services: tuple[str, ...]
     is_abandoned: bool
-    evidence: Evidence
-
-
-class Tried(NamedTuple):
-    """The statuses with which the versions have answered one request, or `NO_RESPONSE`."""
-
-    old: int
-    new: int
+    verdict: Verdict
 
     @property
-    def is_worse(self) -> bool:
-        return is_served(self.old) and not is_served(self.new)
-
-
-def is_served(status: int) -> bool:
-    return NO_RESPONSE < status < 400
+    def evidence(self) -> SimpleNamespace:
+        new, rescued = self.verdict.new, self.verdict.got.get("rescued", 0)
+        return SimpleNamespace(requests=new.total, errors=new.errors, refused=new.refusals, rescued=rescued)

@@ -19,12 +19,14 @@ from itertools import chain, cycle
 from typing import Final
 
 from rosterd.model import AdminState, Backend, Member, RunningServer, ServerKey
-from rosterd.services.route_map import FALLBACK, PROBE, SWITCH, USES, Entry
+from rosterd.releases.routes import ID, NO_RESPONSE, is_error
+from rosterd.services.route_map import FALLBACK, PROBE, SWITCH, TRIAL, USES, Entry
 from rosterd_node.tags import REGISTRAR
 
 IDENTITY_LENGTH: Final = 4
 MAX_REPLICAS: Final = 64
 """The identities of both versions have to fit into one Serf query."""
+MAX_CLOSED: Final = 12
 
 
 class Phase(IntEnum):
@@ -76,6 +78,20 @@ class Switch:
     is_watched: bool = True
     holds_requests: bool = False
     """The old version stops before the new one starts, and requests wait meanwhile."""
+    is_rollback: bool = False
+    watch_s: int = 0
+    """The limit of the watch; 0 for the default."""
+    closes: frozenset[str] = frozenset()
+    """The `mark_of` each path that the release closes on purpose, with all below it."""
+
+    def allows(self, path: str, status: int) -> bool:
+        """Return whether the user has decided that the new version may answer so."""
+        if self.is_rollback:
+            return NO_RESPONSE < status < 500
+        if is_error(status) or not self.closes:
+            return False
+        segments = path.split("/")
+        return any(mark_of("/".join(segments[: end + 1])) in self.closes for end in range(len(segments)))
 
     def side_of(self, member: str, present_before: frozenset[str]) -> Side:
         """Until the new members are known, each one counts that was not `present_before` the deploy."""
@@ -89,7 +105,16 @@ def identity_of(member: Member) -> str:
     """Return a short name for a member that outlives restarts of its agent, and differs between hosts."""
     is_named_with_host = "@" in member.node
     host = "" if is_named_with_host else member.tags.get(REGISTRAR, "").partition("/")[0]
-    return urlsafe_b64encode(blake2b(f"{member.node} {host}".encode(), digest_size=3).digest()).decode()
+    return _digest(f"{member.node} {host}")
+
+
+def mark_of(path: str) -> str:
+    """Return a short name for the route of a path, since a query has no room for paths."""
+    return _digest(ID.sub("/*", path.partition("?")[0]).rstrip("/"))
+
+
+def _digest(text: str) -> str:
+    return urlsafe_b64encode(blake2b(text.encode(), digest_size=3).digest()).decode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,9 +233,18 @@ def fall_back(phase: Phase, service: str, seats: Sequence[Seat]) -> Steering:
     return Steering(entries=entries)
 
 
-def own_checks(paths: Mapping[ServerKey, str]) -> Steering:
-    """Return the entries of the map by which new servers get the health check that they declare."""
-    return Steering(entries=tuple((f"{name}{PROBE}/{service}", path) for (service, name), path in paths.items()))
+def count_routes(phase: Phase, service: str) -> Steering:
+    """Return the entries of the map by which all requests of a service are counted for its verdict."""
+    if phase > Phase.SWITCHED:
+        return NO_STEERING
+    return Steering(entries=((f"{USES}switch", "/"), (f"{service}{TRIAL}", "/")))
+
+
+def own_checks(paths: Mapping[ServerKey, str], names: Mapping[ServerKey, Sequence[str]]) -> Steering:
+    """Return the entries of the map by which servers get the health check, and the host name, that they declare."""
+    of_paths = ((f"{server}{PROBE}/{service}", path) for (service, server), path in paths.items())
+    of_names = ((f"{server}{PROBE}:HOST/{service}", f"/{own[0]}") for (service, server), own in names.items())
+    return Steering(entries=(*of_paths, *of_names))
 
 
 def _ids(seats: Iterable[Seat]) -> list[int]:

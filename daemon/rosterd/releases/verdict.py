@@ -1,154 +1,219 @@
 """Whether the version that has taken over a service is worse than the one before. Pure.
 
-The rules have to work with a handful of requests, and are applied after each one:
-
-- Errors: a few are worse, unless the old version's recent errors explain them. The test is a ratio of likelihoods, so
-  by Ville's inequality, repeating it does not add up the chances of a false alarm.
-- Refusals: a release may remove or close a page on purpose. It is worse only if it refuses most of what was served.
-- A request that both versions fail, or one for a file of the old version's pages, is no evidence.
+Each route is judged by what the old version does with it. The test of error rates finds a version that fails now and
+then. docs/deploy-reference.md has the rules as a table.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from math import lgamma, log
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from heapq import nlargest
+from math import exp, log
+from shlex import quote
+from typing import Final
 
-from rosterd.releases.counters import Sample
+from rosterd.releases.counters import NOTHING, Sample, total
+from rosterd.releases.error_rates import ENOUGH, MIN_REFUSALS, MOST, MOSTLY_GOOD, ODDS, SUSPECT_ODDS, log_odds
+from rosterd.releases.evidence import Answers, Evidence, Record
+from rosterd.releases.routes import Route, is_error, is_hashed_file, status_in_words
+from rosterd.releases.switch import Switch
 
-MIN_ERRORS: Final = 3
-MIN_FACTOR: Final = 2
-"""A version is worse only with this many times the error rate of the old one."""
+SEVERAL: Final = 3
+HANG_S: Final = 10.0
+HANG_FACTOR: Final = 10
+SLOWER_FACTOR: Final = 5
+MAIN_PAGES: Final = 10
 
-ODDS: Final = 500
-SUSPECT_ODDS: Final = 4
+OWN_MISTAKES: Final = (400, 401, 409, 422, 429)
+"""A user earns these with a wrong password or form, so it takes twice as many."""
 
-MAX_BASELINE: Final = 500
-"""The old version's requests count as this many at most: error rates drift, and errors come in bursts."""
+MIN_WATCH_S: Final = 25.0
+"""However many requests come, a version that crashes soon after its start should do so while the old one is there."""
+QUIET_WATCH_S: Final = 60.0
+MAX_WATCH_S: Final = 180.0
+FEW: Final = 15
 
-MIN_REFUSALS: Final = 5
-MOST: Final = 2 / 3
-
-SOME_VISITS: Final = 6
-MANY_VISITS: Final = 14
-"""Refusals that the old version did not get may be those of a bot, in a pause between visitors. It is no pause if so
-many visits were due, and none was served, or few."""
-
-MIN_MISSING_FILES: Final = 50
-"""More files than the open pages of the old version would ask for while no new page is served."""
-
-ENOUGH: Final = 300
-"""Requests before "not worse": with fewer, a version that fails 5 % of them would often pass."""
-
-
-class Prior(NamedTuple):
-    """What is assumed of an error rate before any request: a beta distribution, as imagined errors and successes."""
-
-    errors: float
-    successes: float
+OUTCOMES: Final = ("served", "rescued", "refused", "failed", "unanswered")
+NOTES: Final = ("worse", "remedy", "doubt", "unsettled", "stalled", "closed", "slower", *OUTCOMES)
+"""By importance. A doubt is `unsettled` once it is too old to wait for. `stalled` is a path that gets no response. The
+note of an outcome is an example."""
 
 
-ANY_RATE: Final = Prior(0.5, 0.5)
-MOSTLY_GOOD: Final = Prior(0.25, 5.0)
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """What the evidence says so far. Those of several services and balancers add up.
 
-
-def log_odds(new: Sample, old: Sample, prior: Prior) -> float:
-    """Return how much better any other error rate explains `new` than that of `old`, as a logarithm.
-
-    Fewer errors than before are no evidence.
+    `got` counts the `OUTCOMES` for visitors. `new` and `old` are the requests that the test of error rates compares;
+    the refusals in `new` are those of what the old version served.
     """
-    if not new.errors or new.ratio < MIN_FACTOR * old.ratio:
-        return 0.0
-    weight = min(1.0, MAX_BASELINE / max(1, old.total))
-    as_before = Prior(prior.errors + weight * old.errors, prior.successes + weight * (old.total - old.errors))
-    return _log_likelihood(new, ANY_RATE) - _log_likelihood(new, as_before)
 
-
-def _log_likelihood(sample: Sample, prior: Prior) -> float:
-    after = Prior(prior.errors + sample.errors, prior.successes + sample.total - sample.errors)
-    return _log_beta(*after) - _log_beta(*prior)
-
-
-def _log_beta(a: float, b: float) -> float:
-    return lgamma(a) + lgamma(b) - lgamma(a + b)
-
-
-def refuses_most(refused: int, served: int) -> bool:
-    """Return whether a version refuses most of the requests that the old one would have served."""
-    return refused >= MIN_REFUSALS and refused >= MOST * (refused + served)
-
-
-class Evidence(NamedTuple):
-    """What became of the requests to the new version. The figures of several balancers add up."""
-
-    served: int = 0
-    served_assets: int = 0
-    """Scripts, style sheets, images and fonts among the served: a broken application may still deliver these."""
-    errors: int = 0
-    refused: int = 0
-    """Refusals of reads that the old version then served."""
-    uncompared_refusals: int = 0
-    """Refusals of requests that cannot be repeated, such as writes."""
-    expected: int = 0
-    """The requests that the old version would have served meanwhile, at its usual rate."""
-    expected_visits: int = 0
-    old_files: int = 0
-    """Reads of files with a hash in their name that only the old version has."""
-    unanswered: int = 0
-    rescued: int = 0
-    """Reads that the old version has served instead, for any reason."""
-    baseline: int = 0
-    """The old version's recent requests."""
-    baseline_errors: int = 0
+    new: Sample = NOTHING
+    old: Sample = NOTHING
+    expects_requests: bool = False
+    got: Mapping[str, int] = field(default_factory=dict)
+    notes: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
-    def sum_of(cls, parts: Iterable[Evidence]) -> Evidence:
-        return cls(*map(sum, zip(cls(), *parts, strict=True)))
-
-    @property
-    def requests(self) -> int:
-        """Those that count for or against the new version."""
-        return self.served + self.errors + self.refused
-
-    @property
-    def displaced(self) -> int:
-        """The uncompared refusals that have taken the place of served requests. Those of a bot come on top."""
-        if self.expected_visits < (MANY_VISITS if self.served else SOME_VISITS):
-            return 0
-        missing = self.expected - self.requests - self.old_files
-        return max(0, min(self.uncompared_refusals, missing))
-
-    @property
-    def _log_odds(self) -> float:
-        new, old = Sample(self.served + self.errors, self.errors), Sample(self.baseline, self.baseline_errors)
-        return log_odds(new, old, MOSTLY_GOOD)
-
-    @property
-    def is_worse(self) -> bool:
-        if self.errors >= MIN_ERRORS and self._log_odds >= log(ODDS):
-            return True
-        refused = self.refused + (self.displaced if self.expected_visits >= MANY_VISITS else 0)
-        return refuses_most(refused, max(0, self.served - self.served_assets))
-
-    @property
-    def is_all_against(self) -> bool:
-        """True if the new version has served nothing, and has failed something."""
-        if self.served:
-            return False
-        is_clear = self.errors or self.refused or self.old_files >= MIN_MISSING_FILES
-        return bool(is_clear) or max(self.displaced, self.unanswered) >= MIN_ERRORS
-
-    @property
-    def is_suspect(self) -> bool:
-        """True if more requests are worth waiting for."""
-        is_in_doubt = self.unanswered or (self.uncompared_refusals and self.expected)
-        return self.is_all_against or bool(is_in_doubt and not self.served) or self._log_odds >= log(SUSPECT_ODDS)
+    def sum_of(cls, verdicts: Iterable[Verdict]) -> Verdict:
+        parts = list(verdicts)
+        return cls(
+            new=total(each.new for each in parts),
+            old=total(each.old for each in parts),
+            expects_requests=any(each.expects_requests for each in parts),
+            got={outcome: sum(each.got.get(outcome, 0) for each in parts) for outcome in OUTCOMES},
+            notes={kind: note for each in parts for kind, note in each.notes.items()},
+        )
 
     def __str__(self) -> str:
-        failed, total = self.errors + self.refused, self.requests
-        if not self.served:
-            uncertain = self.displaced + self.unanswered + (self.old_files if not failed else 0)
-            failed, total = failed + uncertain, total + uncertain
-        elif refuses_most(self.refused + self.displaced, self.served - self.served_assets):
-            failed, total = failed + self.displaced, total + self.displaced
-        return f"{failed} of {total} requests failed, against {self.baseline_errors} of {self.baseline} before"
+        new, old = self.new, self.old
+        return f"{new.errors} of {new.total} requests failed, against {old.errors} of {old.total} with the old version"
+
+    @property
+    def why_worse(self) -> str:
+        fails_more = self.new.errors >= SEVERAL and log_odds(self.new, self.old, MOSTLY_GOOD) >= log(ODDS)
+        return self.notes.get("worse", str(self) if fails_more else "")
+
+    @property
+    def doubt(self) -> str:
+        """What more requests would settle."""
+        may_fail_more = log_odds(self.new, self.old, MOSTLY_GOOD) >= log(SUSPECT_ODDS)
+        return self.notes.get("doubt", str(self) if may_fail_more else "")
+
+    def watch_length_s(self, limit_s: float | None) -> float:
+        """`limit_s` is None for the default."""
+        if self.doubt:
+            return limit_s or MAX_WATCH_S
+        if limit_s:
+            return min(MIN_WATCH_S, limit_s) if self.new.total >= ENOUGH else limit_s
+        is_quiet = self.new.total < FEW and (self.new.total or self.expects_requests)
+        return QUIET_WATCH_S if is_quiet else MIN_WATCH_S
+
+
+def judge(evidence: Evidence, switch: Switch, now: float) -> Verdict:
+    routes = evidence.routes
+    missed = {route: each for route, each in routes.items() if each.misses}
+    closed = {route: each for route, each in missed.items() if _is_closed(route, each)}
+    unwanted = {route: each for route, each in missed.items() if not switch.allows(route.path, each.status)}
+    unanswered = {route: late for route, each in routes.items() if each.waiting and (late := _late(each, now))}
+    findings = (
+        *_failing(unwanted),
+        *_refused_writes({route: each for route, each in unwanted.items() if route in closed}),
+        *_gone([route for route in unwanted if route in closed], routes),
+        *_hanging({} if switch.is_rollback else unanswered, routes),
+        *_doubts(evidence, switch, now),
+        *_slower(routes),
+        ("closed", ", ".join(f"{route} ({closed[route].status})" for route in sorted(closed)[:SEVERAL])),
+        *(("unanswered", str(route)) for route in unanswered),
+        *((outcome, str(route)) for outcome, route in evidence.examples.items()),
+    )
+    got = {**+evidence.got, "unanswered": sum(unanswered.values())}
+    errors, refusals = max(0, evidence.errors), sum(each.misses for each in closed.values())
+    return Verdict(
+        new=Sample(got.get("served", 0) + errors + refusals, errors, refusals),
+        old=_without_broken_routes(evidence),
+        expects_requests=evidence.recent >= FEW,
+        got=got,
+        notes={kind: note for kind, note in reversed(findings) if note},
+    )
+
+
+def _several(record: Record) -> int:
+    """The more requests a route has, the longer the runs that chance makes of rare errors."""
+    return SEVERAL + record.new.served.bit_length()
+
+
+def _is_closed(route: Route, record: Record) -> bool:
+    return not is_error(record.status) and not record.new.served and not is_hashed_file(route.path)
+
+
+def _late(record: Record, now: float) -> int:
+    limit_s = max(HANG_S, HANG_FACTOR * max(record.old.times, default=0.0))
+    return sum(now - began_at >= limit_s for began_at in record.waiting)
+
+
+def _described(route: Route, record: Record) -> str:
+    return f"{route} got {status_in_words(record.status)}"
+
+
+def _failing(missed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+    for route, record in missed.items():
+        if is_error(record.status) and record.misses >= _several(record) and record.old.served > 1:
+            yield "worse", f"{_described(route, record)}, {record.misses} times running"
+
+
+def _hanging(unanswered: Mapping[Route, int], routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+    for route, number in unanswered.items():
+        record = routes[route]
+        if number < _several(record):
+            continue
+        if record.old.served >= SEVERAL:
+            yield "worse", f"{route} got no response in {HANG_S:g} s, {number} times running"
+        elif route.is_read and "*" not in route.path:  # it may be a long poll: only the old version can tell
+            yield "stalled", route.path
+
+
+def _refused_writes(closed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+    """The routes count together, since a quiet site has few writes on each."""
+    writes = {route: each for route, each in closed.items() if not route.is_read and each.old.served > 1}
+    weight = sum(each.misses / 2 if each.status in OWN_MISTAKES else each.misses for each in writes.values())
+    if weight >= MIN_REFUSALS:
+        route, record = max(writes.items(), key=lambda each: each[1].misses)
+        accepted = f"the old version accepted {record.old.served} of {record.old.total}"
+        yield "worse", f"{_described(route, record)} every time, and {accepted}"
+        yield "remedy", f"--closes {quote(route.path)}"
+
+
+def _gone(closed: Iterable[Route], routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+    """The site is the old version's main pages, and those that visitors have asked for since."""
+    gone = [route for route in closed if route.is_page]
+    if len(gone) < SEVERAL:
+        return
+    pages = [route for route in routes if route.is_page]
+    main = nlargest(
+        MAIN_PAGES, (each for each in pages if routes[each].old.works), lambda each: routes[each].old.served
+    )
+    site = {*gone, *main, *(each for each in pages if routes[each].new.served)}
+    if len(gone) >= MOST * len(site) and sum(routes[each].misses for each in gone) >= MIN_REFUSALS:
+        yield "worse", f"{len(gone)} of {len(site)} pages are gone: {_described(gone[0], routes[gone[0]])}"
+        yield "remedy", "--closes /"
+
+
+def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[str, str]]:
+    """A route that the new version has never served is worth waiting for. Among many requests, one miss is chance."""
+    least = 1 if evidence.got["served"] < ENOUGH else 2
+    for route, record in evidence.routes.items():
+        if record.new.served:
+            continue
+        may_be_worse = is_error(record.status) or not route.is_read
+        if record.misses >= least and may_be_worse and not switch.allows(route.path, record.status):
+            yield "doubt" if now < record.missed_at + QUIET_WATCH_S else "unsettled", _described(route, record)
+        is_users_write = route.has_credentials and record.new.refused >= MIN_REFUSALS
+        if is_users_write and not record.old.total and not switch.allows(route.path, 403):
+            yield "unsettled", f"{route} was refused every time, and the old version got no such request"
+        is_waiting = len(record.waiting) >= least and now > record.waiting[0] + 1
+        if is_waiting and max(record.old.times, default=0.0) < HANG_S and not switch.is_rollback:
+            yield "doubt" if now < record.waiting[-1] + QUIET_WATCH_S else "unsettled", f"{route} got no response"
+    if evidence.got["refused"] >= MIN_REFUSALS and not evidence.routes and evidence.got["served"] <= 0:
+        yield "doubt", "every request was refused, and without the fallback's counts no routes can be compared"
+
+
+def _slower(routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+    for route, record in routes.items():
+        if min(record.old.served, record.new.served) >= SEVERAL:
+            factor = _typical_s(record.new) / _typical_s(record.old)
+            if factor >= SLOWER_FACTOR:
+                yield "slower", str(route)
+
+
+def _typical_s(answers: Answers) -> float:
+    """The geometric mean, which a cold start hardly moves."""
+    return exp(sum(number * log(seconds) for seconds, number in answers.times.items()) / answers.served)
+
+
+def _without_broken_routes(evidence: Evidence) -> Sample:
+    """A route that the old version always fails must not excuse errors on the others."""
+    old = [each.old for each in evidence.routes.values() if each.old.errors]
+    of_broken = sum(each.errors for each in old if each.is_broken and each.errors >= FEW)
+    errors = evidence.baseline.errors * of_broken // max(1, sum(each.errors for each in old))
+    return evidence.baseline.without(Sample(errors, errors))

@@ -29,13 +29,14 @@ WAIT: Final = ":WAIT"
 SWITCH: Final = ":SWITCH"
 FALLBACK: Final = ":FALLBACK"
 PROBE: Final = ":PROBE"
+TRIAL: Final = ":TRIAL"
 LOTS: Final = ":LOTS"
 SPLIT: Final = ":SPLIT"
 PATHS: Final = ":PATHS"
-"""These six are set for the time of a deploy or a watch, by `releases/switch.py` and `releases/split.py`."""
+"""These seven are set for the time of a deploy or a watch, by `releases/switch.py` and `releases/split.py`."""
 
 _STEERED: Final = re.compile(
-    rf"^[^/]*({SWITCH}|{FALLBACK}|{PROBE}|{LOTS}|{SPLIT}|{PATHS})|^{USES}(switch|split|compared_paths)$"
+    rf"^[^/]*({SWITCH}|{FALLBACK}|{PROBE}|{TRIAL}|{LOTS}|{SPLIT}|{PATHS})|^{USES}(switch|split|compared_paths)$"
 )
 
 _USUAL_WAIT: Final = "0/1000"

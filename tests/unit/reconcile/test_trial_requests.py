@@ -8,8 +8,8 @@ import pytest
 
 from rosterd.reconcile.trial_requests import TrialRequests
 from rosterd.releases.deploy_query import tried_in, try_payload
-from rosterd.releases.standing import Tried
-from rosterd.releases.switch import Side
+from rosterd.releases.rehearsal import Tried
+from rosterd.releases.switch import Side, Switch
 from rosterd.settings import ServiceSettings
 from tests.support.web_server import WebServer
 
@@ -23,20 +23,21 @@ def web():
 
 async def test_new_server_that_no_poll_has_seen_up_is_not_a_failure(web):
     """The script learns of its health from HAProxy itself, and so before the daemon does."""
-    old = SimpleNamespace(name="old", side=Side.OLD, is_up=True)
-    new = SimpleNamespace(name="new", side=Side.NEW, is_up=False)
+    old = SimpleNamespace(name="old", side=Side.OLD, is_up=True, can_stand_in=True)
+    new = SimpleNamespace(name="new", side=Side.NEW, is_up=False, can_stand_in=False)
     lines = {
         name: SimpleNamespace(name=name, address=ip_address(web.address), port=web.port) for name in ("old", "new")
     }
     watch = SimpleNamespace(counted_services={"shop"}, seats={"shop": [old, new]}, check_path_of=lambda _: "")
+    watch.switch, watch.check_host_of = Switch("abcd1234", "", "", ""), lambda _: None
     report = SimpleNamespace(decided=SimpleNamespace(lines={"shop": lines}), tls=SimpleNamespace(is_on=False))
     trials = TrialRequests({"abcd1234": watch}, lambda: report, lambda: [ServiceSettings(name="shop")])
     payload = try_payload("abcd1234", "")
 
-    assert tried_in(await trials.answer(payload)) is None
+    assert tried_in(await trials.answer(payload), "", watch.switch) is None
     new.is_up = True
     for _ in range(600):
-        if tried := tried_in(await trials.answer(payload)):
+        if tried := tried_in(await trials.answer(payload), "", watch.switch):
             break
         await asyncio.sleep(0.05)
     assert tried == Tried(200, 200)

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.releases.comparison import Batches, Comparison, Judgement
 from rosterd.releases.counters import Counters, Sample, Tally, total
-from rosterd.releases.verdict import ENOUGH
+from rosterd.releases.error_rates import ENOUGH
 
 KEY = "shop", "web1"
 

@@ -11,10 +11,12 @@ import pytest
 from rosterd.model import AdminState
 from rosterd.releases import deploy_query
 from rosterd.releases.containers import Container, Engines, engines_in
+from rosterd.releases.counters import Sample
 from rosterd.releases.deploy import DONE, FAILED, REFUSED, Facts, Options, Step, advance, begin
-from rosterd.releases.standing import LEASE_S, Conflict, Standing, Tried, gravest, is_superseded
-from rosterd.releases.switch import MAX_REPLICAS, Phase, Side, Switch, idle_side
-from rosterd.releases.verdict import Evidence
+from rosterd.releases.rehearsal import Tried
+from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_superseded
+from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
+from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 
 MAX_STEPS = 2000
@@ -89,8 +91,8 @@ class World:
     def standing(self, balancer):
         new = [each for each in self.running if balancer.side_of(each) is Side.NEW]
         is_bad = balancer.switch.phase >= Phase.SWITCHED and any(self.versions[each.id] == "bad" for each in new)
-        evidence = Evidence(errors=9, baseline=500) if is_bad else Evidence(served=500)
-        return Standing(balancer.switch.phase, True, len(self.running) - len(new), len(new), evidence=evidence)
+        verdict = Verdict(Sample(9, 9) if is_bad else Sample(500, 0), Sample(500, 0))
+        return Standing(balancer.switch.phase, True, len(self.running) - len(new), len(new), verdict=verdict)
 
 
 class Run:
@@ -289,9 +291,13 @@ def test_largest_switch_fits_into_a_query():
     members = [frozenset(f"{side}{number:03}" for number in range(MAX_REPLICAS)) for side in "on"]
     name, owner = "n" * deploy_query.MAX_NAME, "o" * deploy_query.MAX_OWNER
     switch = Switch("12345678", name, "12345678", owner, Phase.READY, *members)
+    switch = replace(switch, watch_s=86_400, closes=frozenset(sorted(members[0])[:MAX_CLOSED]))
     assert len(deploy_query.payload_of(switch)) <= MAX_PAYLOAD
     assert deploy_query.switch_in(deploy_query.payload_of(switch)) == switch
-    for answer in Conflict(switch, 1.5), Standing(Phase.KEPT, no_fallback="x" * 200, example="y" * 200):
+    for answer in (
+        Conflict(switch, 1.5),
+        Standing(Phase.KEPT, no_fallback="x" * 200, verdict=Verdict(Sample(9, 3), notes={"worse": "y" * 200})),
+    ):
         assert len(deploy_query.answer_of(answer)) <= MAX_PAYLOAD
         assert deploy_query.answer_in(deploy_query.answer_of(answer)) == answer
 
@@ -314,3 +320,38 @@ def test_report_of_the_script_is_read():
         ),
     )
     assert engines.lost_hosts == {1}
+
+
+def test_stopped_container_is_read_from_client_29():
+    [container] = engines_in(["0,0123456789ab,/app,h,false,0,,invalid", "IP+invalid", "IP+,,"]).containers
+    assert (container.is_running, container.addresses) == (False, ())
+
+
+def test_longest_verdict_keeps_its_reason_within_a_response():
+    many = Sample(10**9, 10**9)
+    verdict = Verdict(many, many, got=dict.fromkeys(OUTCOMES, 10**9), notes=dict.fromkeys(NOTES, "y" * 300))
+    answer = deploy_query.answer_of(Standing(Phase.UNDONE, no_fallback="x" * 300, verdict=verdict))
+    assert len(answer) <= MAX_PAYLOAD
+    assert deploy_query.answer_in(answer).verdict.why_worse.startswith("y")
+
+
+def test_balancer_of_0_4_0_is_understood():
+    switch = deploy_query.switch_in(b'["a","b","c","d",3,"","",1,1]')
+    assert deploy_query.tried_in(b'{"statuses":[200,500]}', "/", switch).is_worse
+    standing = deploy_query.answer_in(
+        b'{"phase":3,"settled":true,"up":[1,1],"slow_start_s":0,"no_fallback":"",'
+        b'"evidence":[1,0,9,0,0,0,0,0,0,9,500,0],"example":"/cart gets 500"}'
+    )
+    assert standing.verdict.why_worse
+    assert not standing.rehearses
+
+
+@pytest.mark.parametrize("watched_s", [50, 500])
+def test_missed_answer_does_not_end_the_watch(watched_s):
+    run = Run(World(), "2").until(Step.WATCH)
+    run.world.now += watched_s
+    run.world.balancers["lb1"].is_silent = True
+    for _ in range(5):
+        run.step()
+    assert run.deploy.step is Step.WATCH
+    assert "lb1" in run.messages[-1]

@@ -1,163 +1,141 @@
-"""The verdict on a switch, on simulated sites: seeded requests go through the real counting and the real watch."""
+"""The verdict on a switch, on simulated sites. tests/scenarios/test_verdict.py has HAProxy's side of the counting."""
 
 from __future__ import annotations
 
-import random
-from collections import Counter
-from itertools import count
-
 import pytest
 
-from rosterd.releases.counters import Sample, total
-from rosterd.releases.deploy import MAX_WATCH_S, MIN_WATCH_S, WATCH_S, watch_length_s
-from rosterd.releases.evidence import Count, Usual, baseline_of, is_hashed_file
-from rosterd.releases.verdict import Evidence
-
-NEW, OLD = 1, 2
-HISTORY_S = 300
-FALLS_BACK = {400, 403, 404, *range(500, 600)}
-
-
-def visitors(rate, writes=0.0):
-    """Single requests for some pages. A client yields what it asks in one second."""
-
-    def client(rng, _):
-        for _ in range(sum(rng.random() < rate / (10 + 2 * rate) for _ in range(int(10 + 2 * rate)))):
-            yield ("POST", "/order") if rng.random() < writes else ("GET", rng.choice(["/", "/cart", "/a", "/b"]))
-
-    return client
-
-
-def browsers(rate):
-    return lambda rng, _: [("GET", "/"), *(("GET", f"/api/{n}") for n in range(15))] * (rng.random() < rate)
-
-
-def poller(path, every_s):
-    return lambda _, second: [("GET", path)] * (second % every_s == 0)
-
-
-def crawler(method, path):
-    return lambda rng, _: [(method, f"{path}{n}") for n in range(rng.randint(5, 40))] * (rng.random() < 0.03)
-
-
-def version(errors=0.0, **by_prefix):
-    """Return an application with random errors. `outage` is a second in which all versions fail."""
-
-    def status(rng, path, is_outage):
-        if is_outage or path.startswith("/broken") or rng.random() < errors:
-            return 500
-        if path.startswith(("/missing", "/old-")):
-            return 404
-        return next((each for prefix, each in by_prefix.items() if path.startswith(f"/{prefix}".rstrip("_"))), 200)
-
-    return status
-
-
-def sample_of(status):
-    return Sample(1, int(status >= 500), int(400 <= status < 500))
-
-
-def watch(seed, clients, old, new, outages=0.0):
-    """Return whether the new version is dropped, after how many seconds, and how many writes it has failed."""
-    rng, usual, lifetime = random.Random(seed), Usual(), []  # noqa: S311  seeded
-
-    def requests(second):
-        is_outage = rng.random() < outages
-        asked = [each for client in clients for each in client(rng, second)]
-        return [(method, path, is_outage) for method, path in asked]
-
-    for start in range(0, HISTORY_S, 10):
-        if sum(each.total for each in lifetime) < 1000:
-            statuses = [old(rng, path, out) for second in range(start, start + 10) for _, path, out in requests(second)]
-            lifetime.append(total(map(sample_of, statuses)))
-            usual = usual.after(lifetime[-1], 10)
-    counted, failed_writes = Count(usual, baseline_of(usual.sample, total(lifetime))), 0
-    for second in count(1):
-        counted.note_time(1)
-        for method, path, is_outage in requests(second):
-            first, table = new(rng, path, is_outage), Counter()
-            if method == "GET" and first in FALLS_BACK:
-                again = 200 if path.startswith("/old-") and not is_outage else old(rng, path, is_outage)
-                table[f"failed/{NEW}/{first}"] += 1
-                table[f"both/{NEW}/{first}/{OLD}" if again >= 400 else f"served/{NEW}/{first}/{OLD}{path}"] += 1
-            failed_writes += method == "POST" and first >= 400
-            counted.note_new(sample_of(first), table, {NEW}, {OLD})
-            if first >= 400 and counted.evidence.is_worse:
-                return True, second, failed_writes
-        if second >= watch_length_s(counted.evidence, None):
-            return counted.evidence.is_all_against, second, failed_writes
-    raise AssertionError
-
-
-NOISE = (poller("/broken", 5), crawler("GET", "/missing"), crawler("GET", "/broken"), crawler("POST", "/missing"))
-SITES = {
-    "idle, with bots": (NOISE, 0.0, 0.0),
-    "quiet": ((visitors(0.2, 0.2),), 0.05, 0.0),
-    "quiet, with bots": ((visitors(0.2, 0.2), *NOISE), 0.05, 0.0),
-    "bursts of pages, with bots": ((browsers(0.05), *NOISE), 0.01, 0.0),
-    "a poller alternates two URLs": ((poller("/", 2), poller("/broken", 2)), 0.0, 0.0),
-    "pages of the old version are still open": (
-        (visitors(0.2), lambda _, second: [("GET", "/old-3fa9c.js")] * 9 * (second == 3)),
-        0.0,
-        0.0,
-    ),
-    "steady, with a crawler": ((visitors(2, 0.2), crawler("GET", "/missing")), 0.05, 0.0),
-    "short outages of a database": ((visitors(5, 0.2),), 0.0, 0.01),
-    "busy": ((visitors(20, 0.25), *NOISE), 0.05, 0.0),
-}
-
-
-def false_rollbacks(site, seeds):
-    clients, errors, outages = SITES[site]
-    return sum(watch(seed, clients, version(errors), version(errors), outages)[0] for seed in range(seeds))
+from rosterd.releases.counters import NOTHING, Sample
+from rosterd.releases.evidence import MAX_ROUTES, Evidence
+from rosterd.releases.routes import LOOP, is_hashed_file
+from rosterd.releases.switch import Switch, mark_of
+from rosterd.releases.verdict import MAX_WATCH_S, MIN_WATCH_S, QUIET_WATCH_S, Verdict, judge
+from tests.unit.releases.simulated_site import (
+    GOOD,
+    HANG,
+    PAGES,
+    SITES,
+    false_rollbacks,
+    once,
+    poller,
+    shoppers,
+    version,
+    visitors,
+    watch,
+)
 
 
 @pytest.mark.parametrize("site", SITES)
-def test_good_version_is_rarely_dropped(site):
-    assert false_rollbacks(site, 100) <= 1
+def test_good_version_is_kept(site):
+    assert false_rollbacks(site, 1 if "busy" in site else 5) == []
 
 
-@pytest.mark.parametrize("rate", [0.2, 2, 20])
+@pytest.mark.parametrize("rate", [0.5, 20])
 @pytest.mark.parametrize(
-    "bad",
-    [{"cart": 500, "a": 500, "b": 500}, {"_": 400}, {"_": 403}, {"_": 404}, {"_": 401}],
-    ids=["500 but for /", "400", "403", "404", "401"],
+    ("statuses", "options"),
+    [
+        ({"GET /cart": 500}, {"history_s": 0}),
+        ({"GET /item": 500}, {"history_s": 0}),
+        ({"GET /cart": 500}, {"falls_back": False}),
+        ({"GET /cart": 500}, {"is_rollback": True}),
+        ({"GET /cart": 500}, {"closes": {mark_of("/cart")}}),
+        ({"GET /cart": LOOP}, {"history_s": 0}),
+        ({"GET /cart": HANG}, {}),
+        ({"POST": 403}, {}),
+        ({"POST": 403}, {"closes": {mark_of("/or")}}),
+        ({"POST": 500}, {}),
+        ({"UPGRADE": 404}, {}),
+        ({"UPGRADE": 200}, {}),
+        ({"GET /.": 403}, {}),
+        ({"GET /.": 404}, {"history_s": 0}),
+    ],
+    ids=str,
 )
-def test_broken_version_is_dropped(rate, bad):
-    dropped = [
-        watch(seed, [visitors(rate), crawler("GET", "/missing")], version(), version(**bad))[0] for seed in range(20)
-    ]
-    assert sum(dropped) >= (20 if rate > 1 else 19)
+def test_bad_version_is_undone_beside_a_route_that_fails_in_both(rate, statuses, options):
+    clients = [visitors(rate, (*PAGES, "POST /order", "UPGRADE /live")), poller("GET /broken", 2)]
+    assert watch(clients, version(statuses), **options).is_undone
 
 
-def test_version_that_fails_a_tenth_is_dropped_if_there_is_some_traffic():
-    assert sum(watch(seed, [visitors(2)], version(0.002), version(0.1))[0] for seed in range(40)) >= 36
+@pytest.mark.parametrize(
+    ("clients", "statuses", "options"),
+    [
+        ([once("GET /gone")], {"GET /gone": 404}, {}),
+        ([once("GET /cart")], {"GET /cart": 500}, {}),
+        ([once("POST /broken")], {}, {}),
+        ([poller("POST /broken", 2)], {}, {}),
+        ([poller("GET /poll", 2)], {"GET /poll": HANG}, {"history_s": 0}),
+        ([shoppers(0.2), once(*["SCAN /order"] * 30)], {}, {}),
+        ([poller("POST /login", 100), once(*["POST /login"] * 5)], {"POST": 401}, {}),
+        ([once(*(f"GET /{name}-3fa9c.js" for name in "abcdefg"))], {"GET": 404}, {}),
+        ([shoppers(0.2), once(*["GET /x", "GET /y", "GET /z"] * 2)], {"GET /[xyz]": 404}, {}),
+        ([shoppers(2)], {"GET|POST": 404}, {"is_rollback": True}),
+        ([shoppers(2)], {"GET|POST": 403}, {"closes": {mark_of("/")}}),
+        ([poller("POST /item/7/buy", 1)], {"POST": 403}, {"closes": {mark_of("/item/42/")}}),
+    ],
+)
+def test_decision_or_accident_undoes_nothing(clients, statuses, options):
+    assert not watch(clients, version(statuses), **options).is_undone
+
+
+def test_closed_page_is_kept_and_named():
+    is_undone, _, verdict = watch([poller("GET /export", 1)], version({"GET /export": 403}))
+    assert (is_undone, verdict.doubt, verdict.got["refused"]) == (False, "", 25)
+    assert "/export" in verdict.notes["closed"]
+
+
+def test_writes_that_nothing_can_be_compared_with_leave_a_doubt():
+    is_undone, _, verdict = watch([shoppers(2)], version({"POST": 403}), history_s=0)
+    assert not is_undone
+    assert "/order" in verdict.notes["unsettled"]
+
+
+def test_version_that_fails_a_tenth_is_undone_if_there_is_some_traffic():
+    clients = [visitors(2), poller("GET /broken", 2)]
+    assert sum(watch(clients, version(errors=0.1), seed=seed).is_undone for seed in range(10)) >= 9
 
 
 def test_few_writes_fail_even_if_there_are_no_reads():
-    assert max(watch(seed, [visitors(20, 1.0)], version(0.01), version(1.0))[2] for seed in range(10)) <= 5
+    assert watch([visitors(20, ["POST /order"])], version(errors=1)).verdict.got["failed"] == 3
+
+
+def test_good_version_at_one_request_a_second_gets_the_shortest_watch():
+    assert watch([shoppers(1)], GOOD).seconds == MIN_WATCH_S
 
 
 @pytest.mark.parametrize(
-    ("evidence", "limit_s", "expected_s"),
+    ("verdict", "limit_s", "expected_s"),
     [
-        (Evidence(), None, MIN_WATCH_S),
-        (Evidence(served=9000), None, MIN_WATCH_S),
-        (Evidence(served=9000), 5, 5),
-        (Evidence(expected=2), None, WATCH_S),
-        (Evidence(served=20), None, WATCH_S),
-        (Evidence(served=20), 600, 600),
-        (Evidence(errors=1), None, MAX_WATCH_S),
-        (Evidence(unanswered=1), None, MAX_WATCH_S),
+        (Verdict(), None, MIN_WATCH_S),
+        (Verdict(Sample(9000, 0)), 5, 5),
+        (Verdict(Sample(9000, 0)), 600, MIN_WATCH_S),
+        (Verdict(expects_requests=True), None, QUIET_WATCH_S),
+        (Verdict(Sample(20, 0)), 600, 600),
+        (Verdict(Sample(1, 1)), None, MAX_WATCH_S),
     ],
 )
-def test_watch_lasts_while_it_can_learn_more(evidence, limit_s, expected_s):
-    assert watch_length_s(evidence, limit_s) == expected_s
+def test_watch_lasts_while_it_can_learn_more(verdict, limit_s, expected_s):
+    assert verdict.watch_length_s(limit_s) == expected_s
 
 
-def test_working_static_files_do_not_excuse_an_application_that_refuses_all():
-    assert Evidence(served=50, served_assets=50, refused=5).is_worse
-    assert not Evidence(served=50, refused=5).is_worse
+@pytest.mark.parametrize(("pace", "is_slower"), [(4, False), (5, True)])
+def test_slower_version_is_named(pace, is_slower):
+    evidence = Evidence()
+    evidence.note_old(Sample(9, 0), {"answered/2/200/3/0/0/GET::00:/": 9}, {2})
+    evidence.note_new(Sample(9, 0), {f"answered/1/200/{pace}/0/0/GET::00:/": 9}, {1}, 0)
+    assert ("slower" in judge(evidence, Switch("", "", "", ""), 0).notes) is is_slower
+
+
+@pytest.mark.parametrize(("pace", "is_worse"), [(3, True), (9, False)])
+def test_long_poll_is_no_hang(pace, is_worse):
+    evidence = Evidence()
+    evidence.note_old(Sample(9, 0), {f"answered/2/200/{pace}/0/0/GET::00:/": 9}, {2})
+    evidence.note_new(NOTHING, {"sent/GET::00:/": 9}, {1}, 0)
+    assert [bool(judge(evidence, Switch("", "", "", ""), now).why_worse) for now in (9, 30)] == [False, is_worse]
+
+
+def test_memory_for_routes_is_bounded():
+    evidence = Evidence()
+    evidence.note_new(NOTHING, {f"sent/GET::00:/page{n}": 1 for n in range(2 * MAX_ROUTES)} | {"sent/GE": 1}, {1}, 0)
+    assert len(evidence.routes) == MAX_ROUTES
 
 
 @pytest.mark.parametrize(

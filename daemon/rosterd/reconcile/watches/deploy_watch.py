@@ -7,6 +7,7 @@ faster than asking, and works after `rosterd-deploy` has died.
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -14,8 +15,10 @@ from typing import Final
 from rosterd.members.table import Table
 from rosterd.model import AdminState, Member, ParsedConfig, Running, ServerKey, Status
 from rosterd.proxy.config_text.steering_lines import why_no_fallback
-from rosterd.releases.counters import Counters, Reading, Tally, increases, total
-from rosterd.releases.evidence import TABLE, Count, Usual, baseline_of
+from rosterd.releases.containers import names_in
+from rosterd.releases.counters import NOTHING, Counters, Reading, Tally, increases, total
+from rosterd.releases.evidence import Evidence, Usual, baseline_of
+from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import LEASE_S, Standing
 from rosterd.releases.switch import (
     NO_STEERING,
@@ -26,14 +29,16 @@ from rosterd.releases.switch import (
     Steering,
     Switch,
     bring_back,
+    count_routes,
     fall_back,
     hold,
     identity_of,
     keep_aside,
+    mark_of,
     own_checks,
     set_aside,
 )
-from rosterd.releases.verdict import Evidence
+from rosterd.releases.verdict import Verdict, judge
 from rosterd.services.blocks import DeclaredService
 from rosterd.settings import ServiceSettings, Settings
 from rosterd_node.route_syntax import check_path
@@ -78,19 +83,28 @@ class DeployWatch:
     present_before: frozenset[str] = frozenset()
     steering: Steering = NO_STEERING
     seats: Mapping[str, Sequence[Seat]] = field(default_factory=dict)
+    evidence: dict[str, Evidence] = field(default_factory=dict)
+    names: dict[ServerKey, Sequence[str]] = field(default_factory=dict)
+    """The host names that each server declares."""
+    is_fallback_over: bool = False
+    _phase_since: float | None = None
     _settings: Mapping[str, ServiceSettings] = field(default_factory=dict)
     _steered_phase: Phase | None = None
     _removed: Mapping[ServerKey, AdminState] = field(default_factory=dict)
     """By the names of servers, since the next deploy's containers may get the same identities."""
     _no_fallback: dict[str, str] = field(default_factory=dict)
     _check_paths: dict[ServerKey, str] = field(default_factory=dict)
-    _counts: dict[str, Count] = field(default_factory=dict)
+    _verdicts: dict[str, Verdict] = field(default_factory=dict)
     _tally: Tally = field(default_factory=Tally)
     _table: Mapping[str, int] = field(default_factory=dict)
-    _read_at: float | None = None
 
     def is_abandoned(self, now: float) -> bool:
         return not self.switch.holder or now >= self.heard_at + LEASE_S
+
+    def is_past_its_limit(self, now: float) -> bool:
+        """True if the script has died, and would have ended the watch by now."""
+        length_s = self.verdict.watch_length_s(self.switch.watch_s or None)
+        return self.is_abandoned(now) and now >= (self._phase_since or self.heard_at) + length_s
 
     def hear(self, switch: Switch, scene: Scene, now: float) -> None:
         """Take the newest message of the deploy."""
@@ -101,6 +115,8 @@ class DeployWatch:
             self.services |= added
         if switch.phase is Phase.OVER and self.switch.phase in (Phase.KEPT, Phase.DROPPED) and self.switch.new:
             self._removed = self.steering.aside
+        if switch.phase > self.switch.phase:
+            self._phase_since, self.is_fallback_over = now, False
         self.switch = replace(switch, phase=max(switch.phase, self.switch.phase), new=switch.new or self.switch.new)
         self.heard_at = now
 
@@ -119,9 +135,13 @@ class DeployWatch:
             parts.append(keep_aside(self._removed, name, self.seats[name]))
             parts.append(bring_back(phase, name, self.seats[name]))
             self._note_check_paths(scene, service, members[name])
-            if self._falls_back(scene, service):
-                parts.append(fall_back(phase, name, self.seats[name]))
-        self.steering, self._steered_phase = Steering.joined((own_checks(self._check_paths), *parts)), phase
+            self._note_names(service, members[name])
+            if self._has_fragments(scene, service):
+                parts.append(count_routes(phase, name))
+                if self.switch.falls_back:
+                    parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
+        checks = own_checks(self._check_paths, self._check_names)
+        self.steering, self._steered_phase = Steering.joined((checks, *parts)), phase
         return self.steering
 
     def _side_of(self, member: Member) -> Side:
@@ -134,8 +154,8 @@ class DeployWatch:
         is_ready = tags.state is AdminState.READY and tags.weight != 0 and not is_overridden
         return Seat(member.name, self._side_of(member), server, is_ready)
 
-    def _falls_back(self, scene: Scene, service: ServiceSettings) -> bool:
-        if service.mode != "http" or not self.switch.falls_back or scene.config is None:
+    def _has_fragments(self, scene: Scene, service: ServiceSettings) -> bool:
+        if service.mode != "http" or scene.config is None:
             return False
         if scene.settings.proxy.deploy_fallback:
             self._no_fallback[service.name] = why_no_fallback(scene.config, service.name)
@@ -150,10 +170,31 @@ class DeployWatch:
         of_block = scene.settings.declared[service.block].check.path or "/"
         present = service.check.path or "/"
         for member in members:
-            path = tags_in(member.tags, service.name).get("check", of_block).strip()
+            path = tags_in(member.tags, service.declared_as).get("check", of_block).strip()
             if self._side_of(member) is Side.NEW and path != present:
                 with contextlib.suppress(ValueError):  # the member is refused for it
                     self._check_paths[service.name, member.name] = check_path(path)
+
+    def _note_names(self, service: ServiceSettings, members: Sequence[Member]) -> None:
+        if not isinstance(service, DeclaredService) or self.switch.phase is Phase.OVER:
+            return
+        for member in members:
+            if names := names_in(tags_in(member.tags, service.declared_as)):
+                self.names[service.name, member.name] = names
+
+    @property
+    def _check_names(self) -> dict[ServerKey, Sequence[str]]:
+        """While a release changes the names of a site, each version may accept only its own."""
+        free = {name for name, each in self._settings.items() if not each.check.host}
+        variants = Counter(service for service, _ in {(key[0], tuple(names)) for key, names in self.names.items()})
+        return {key: names for key, names in self.names.items() if key[0] in free and variants[key[0]] > 1}
+
+    def _drops_a_name(self, service: str) -> bool:
+        declared = {name for key, names in self.names.items() if key[0] == service for name in names}
+        return any(declared.difference(self.names.get(key, declared)) for key in self._keys(service, Side.NEW))
+
+    def check_host_of(self, key: ServerKey) -> str | None:
+        return next(iter(self._check_names.get(key, ())), None)
 
     def check_path_of(self, key: ServerKey) -> str | None:
         return self._check_paths.get(key)
@@ -182,35 +223,44 @@ class DeployWatch:
             return []
         return [name for name, each in self._settings.items() if each.mode == "http"]
 
+    @property
+    def lacks_history(self) -> bool:
+        return any(service not in self.evidence for service in self.counted_services)
+
     def count(self, reading: Reading, usual: Mapping[str, Usual], now: float) -> None:
         is_same_worker = reading.pid == self._tally.pid
-        table = reading.tables.get(TABLE, {})
-        gains = increases(self._table if is_same_worker else {}, table) if self._read_at is not None else {}
-        seconds = 0.0 if self._read_at is None else now - self._read_at
-        self._tally, self._table, self._read_at = self._tally.after(reading.pid, reading.counters), table, now
+        table = reading.tables.get(TRIAL, {})
+        gains = increases(self._table if is_same_worker else {}, table)
+        self._tally, self._table = self._tally.after(reading.pid, reading.counters), table
         for service in self.counted_services:
-            if service not in self._counts:
-                self._counts[service] = self._first_count(service, reading, usual.get(service, Usual()))
-            self._count(service, reading, gains, seconds)
+            if service in self.evidence:
+                if not is_same_worker:
+                    self.evidence[service].forget_waiting()
+                self._count(service, _of_service(gains, service), now)
+            elif HISTORY in reading.tables or TRIAL not in reading.tables:
+                self.evidence[service] = self._history(service, reading, usual.get(service, Usual()))
 
-    def _first_count(self, service: str, reading: Reading, usual: Usual) -> Count:
-        old = (reading.counters.get(key) for key in self._keys(service, Side.OLD))
-        lifetime = total(each.since(Counters()) for each in old if each is not None)
-        return Count(usual, baseline_of(usual.sample, lifetime))
+    def _history(self, service: str, reading: Reading, usual: Usual) -> Evidence:
+        """The old servers are not always named yet, so those that were there before stand for them."""
+        keys = *self._keys(service, Side.OLD), *self._keys(service, Side.OTHER)
+        lifetime = total(reading.counters[key].since(Counters()) for key in keys if key in reading.counters)
+        evidence = Evidence(baseline_of(usual.sample, lifetime), usual.sample.total)
+        old = self._ids(service, Side.OLD) | self._ids(service, Side.OTHER)
+        for table in reading.tables.values():
+            evidence.note_old(NOTHING, _of_service(table, service), old)
+        return evidence
 
-    def _count(self, service: str, reading: Reading, gains: Mapping[str, int], seconds: float) -> None:
-        count, ended, phase = self._counts[service], self._tally.ended, self.switch.phase
-        if phase < Phase.WARMING:
-            count.note_old(total(ended[key] for key in self._keys(service, Side.OLD) if key in ended), seconds)
+    def _count(self, service: str, gains: Mapping[str, int], now: float) -> None:
+        evidence, ended, switch = self.evidence[service], self._tally.ended, self.switch
+        side = Side.OLD if switch.phase < Phase.WARMING else Side.NEW
+        sample = total(ended[key] for key in self._keys(service, side) if key in ended)
+        if side is Side.OLD:
+            evidence.note_old(sample, gains, self._ids(service, side))
             return
-        new, prefix = self._keys(service, Side.NEW), f"{service}/"
-        own = {key.removeprefix(prefix): number for key, number in gains.items() if key.startswith(prefix)}
-        sample = total(ended[key] for key in new if key in ended)
-        count.note_new(sample, own, self._ids(service, Side.NEW), self._ids(service, Side.OLD))
-        counters = (reading.counters[key] for key in new if key in reading.counters)
-        count.unanswered = sum(max(0, each.sent - each.since(Counters()).total) for each in counters)
-        if phase is Phase.SWITCHED and not self._keys(service, Side.OTHER):
-            count.note_time(seconds)
+        evidence.note_new(sample, gains, self._ids(service, side), now)
+        if self._drops_a_name(service):  # it leads here until the old version is gone, and may be refused
+            switch = replace(switch, closes=frozenset({mark_of("/")}))
+        self._verdicts[service] = judge(evidence, switch, now)
 
     def _keys(self, service: str, side: Side) -> list[ServerKey]:
         return [(service, seat.name) for seat in self.seats[service] if seat.side is side]
@@ -219,8 +269,8 @@ class DeployWatch:
         return {seat.server.id for seat in self.seats[service] if seat.side is side and seat.server}
 
     @property
-    def evidence(self) -> Evidence:
-        return Evidence.sum_of(count.evidence for count in self._counts.values())
+    def verdict(self) -> Verdict:
+        return Verdict.sum_of(self._verdicts.values())
 
     def why_worse(self, now: float) -> str:
         """Return why this balancer should return to the old version; empty if it should not."""
@@ -230,8 +280,8 @@ class DeployWatch:
             new = [seat for seat in seats if seat.side is Side.NEW and seat.is_ready]
             if new and not any(seat.may_be_up for seat in new):
                 return f"{service}: no new server passes its health check"
-            if service in self._counts and self._counts[service].evidence.is_worse:
-                return f"{service}: {self._counts[service].evidence}"
+            if service in self._verdicts and (reason := self._verdicts[service].why_worse):
+                return f"{service}: {reason}"
         return ""
 
     def standing(self, running: Running | None, hosts: Mapping[str, str]) -> Standing:
@@ -242,7 +292,11 @@ class DeployWatch:
             old_up=sum(seat.is_up for seat in seats if seat.side is not Side.NEW),
             new_up=sum(seat.is_up for seat in seats if seat.side is Side.NEW),
             slow_start_s=max((each.slow_start_s for each in self._settings.values()), default=0.0),
-            no_fallback=next(filter(None, self._no_fallback.values()), ""),
-            evidence=self.evidence,
-            example=next((count.example for count in self._counts.values() if count.example), ""),
+            no_fallback=next(filter(None, self._no_fallback.values()), "") if self.switch.falls_back else "",
+            verdict=self.verdict,
         )
+
+
+def _of_service(table: Mapping[str, int], service: str) -> dict[str, int]:
+    prefix = f"{service}/"
+    return {key.removeprefix(prefix): number for key, number in table.items() if key.startswith(prefix)}

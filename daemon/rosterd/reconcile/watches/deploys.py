@@ -15,7 +15,7 @@ from rosterd.reconcile.watches.deploy_watch import DeployWatch, Scene, services_
 from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases import deploy_query
 from rosterd.releases.counters import Reading
-from rosterd.releases.evidence import TABLE
+from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, gravest, is_superseded
 from rosterd.releases.switch import NO_STEERING, ON_TRIAL, Phase, Side, Steering, Switch
 from rosterd.serf.server_use_query import refusal_of
@@ -76,9 +76,8 @@ class Deploys:
     @property
     def services_with_fallback(self) -> Collection[str]:
         """The services whose counters have requests twice, and errors that no client has seen."""
-        return {
-            service for each in self._running if each.switch.phase is not Phase.STARTING for service in each.services
-        }
+        active = (each for each in self._running if each.switch.phase > Phase.STARTING and not each.is_fallback_over)
+        return {service for each in active for service in each.services}
 
     def steer(self, scene: Scene) -> Steering:
         if not self._watches:
@@ -90,7 +89,7 @@ class Deploys:
         now = self._clock()
         shown = (each for each in self._running if not each.is_abandoned(now) or _has_both_versions(each))
         return tuple(
-            Progress(each.switch, tuple(sorted(each.services)), each.is_abandoned(now), each.evidence) for each in shown
+            Progress(each.switch, tuple(sorted(each.services)), each.is_abandoned(now), each.verdict) for each in shown
         )
 
     # --- the query -------------------------------------------------------------------------------------------------
@@ -123,6 +122,8 @@ class Deploys:
     def _rivals(self, switch: Switch, scene: Scene) -> Iterator[Conflict]:
         now, services = self._clock(), services_of(scene, switch.old | switch.new)
         for other in self._running:
+            if services and other.services and services.isdisjoint(other.services):
+                continue  # such as staging and production, from one Compose file on two hosts
             # Only a run for the same Compose service can clear up after a deploy, so another waits only if it must.
             matters = not other.is_abandoned(now) or _has_both_versions(other)
             if other.switch.name == switch.name or (matters and not services.isdisjoint(other.services)):
@@ -156,13 +157,16 @@ class Deploys:
 
     # --- the counters ----------------------------------------------------------------------------------------------
 
-    def interest(self, _took_s: float, /) -> Interest:
+    def interest(self, took_s: float, /) -> Interest:
         services = {service for each in self._running for service in each.counted_services}
         if not self._running:
             return Interest()
         now = self._clock()
         is_trial = any(each.switch.phase in ON_TRIAL and not each.is_abandoned(now) for each in self._running)
-        return Interest(services, TRIAL_EVERY_S if is_trial else COUNT_EVERY_S, (TABLE,))
+        tables = (TRIAL, HISTORY) if any(each.lacks_history for each in self._running) else (TRIAL,)
+        # A crawler fills the table, and reading that must leave time for the rest.
+        every_s = min(COUNT_EVERY_S, max(TRIAL_EVERY_S, 4 * took_s)) if is_trial else COUNT_EVERY_S
+        return Interest(services, every_s, tables)
 
     async def take(self, reading: Reading | None) -> None:
         now = self._clock()
@@ -184,9 +188,12 @@ class Deploys:
         if watch.switch.holds_requests and now >= watch.heard_at + HOLD_S:
             watch.switch = replace(watch.switch, holds_requests=False)
             self._around.changed()
+        if not watch.is_fallback_over and watch.is_past_its_limit(now):
+            watch.is_fallback_over = True
+            self._around.changed()
         if watch.is_abandoned(now) and watch.switch.id not in self._told_abandoned:
             self._told_abandoned.add(watch.switch.id)
-            effect = "traffic stays as it is, until the next run of rosterd-deploy finishes or undoes this one"
+            effect = "the version that has the requests keeps them, until the next deploy finishes or undoes this one"
             log.warning("deploy.abandoned", deploy=watch.switch.name, owner=watch.switch.owner, effect=effect)
             self._around.changed()
 
@@ -198,6 +205,7 @@ class Deploys:
                 "switch": deploy_query.fields_of(each.switch),
                 "services": sorted(each.services),
                 "present_before": sorted(each.present_before),
+                "is_fallback_over": each.is_fallback_over,
             }
             for each in self._running
         ]
@@ -210,6 +218,7 @@ class Deploys:
             switch = deploy_query.switch_of(row["switch"])
             services, present = frozenset(map(str, row["services"])), frozenset(map(str, row["present_before"]))
             watches[switch.id] = DeployWatch(switch, self._clock(), services, present)
+            watches[switch.id].is_fallback_over = row.get("is_fallback_over") is True
         return watches
 
     async def _save(self) -> None:
@@ -241,6 +250,6 @@ def _log_phase(before: Switch, watch: DeployWatch) -> None:
     if phase in ON_TRIAL and before.phase < Phase.WARMING:
         log.info("deploy.switched", deploy=name, services=sorted(watch.services))
     elif phase is Phase.KEPT and before.phase < Phase.KEPT:
-        log.info("deploy.kept", deploy=name, detail=str(watch.evidence))
+        log.info("deploy.kept", deploy=name, detail=str(watch.verdict))
     elif phase in (Phase.UNDONE, Phase.DROPPED) and before.phase < Phase.UNDONE:
-        log.warning("deploy.undone", deploy=name, reason=f"rosterd-deploy says why; here, {watch.evidence}")
+        log.warning("deploy.undone", deploy=name, reason=f"rosterd-deploy says why; here, {watch.verdict}")

@@ -1,0 +1,73 @@
+"""What a deploy tells its user of the rehearsal and the verdict. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
+from typing import Final
+
+from rosterd.releases.rehearsal import HEALTH_CHECK, Tried
+from rosterd.releases.routes import is_served
+from rosterd.releases.verdict import OUTCOMES, Verdict
+
+_WORSE: Final = "worse than the old version"
+_KEEP: Final = "to keep such a release, give"
+
+
+def failed_rehearsal(results: Mapping[str, Tried]) -> str:
+    """Return the lines for the first path that is worse; none if all have passed."""
+    for path, tried in results.items():
+        if tried.is_worse and path == HEALTH_CHECK:
+            remedy = "if that is intended, name another path in the label rosterd.check"
+            return f"{_WORSE}: to the health check, {tried.statuses}; {remedy}"
+        if tried.is_worse:
+            option = f"--closes {quote(tried.closes)}" if tried.closes else "--watch 0, and no such path to try"
+            return f"{_WORSE}: {tried.text or f'to GET {path}, {tried.statuses}'}\n{_KEEP} {option}"
+    return ""
+
+
+def of_rehearsal(results: Mapping[str, Tried]) -> Iterator[str]:
+    for path, tried in results.items():
+        if tried.text:
+            yield f"rehearsed {tried.text}" if is_served(tried.new) else f"warning: {tried.text}"
+        elif path != HEALTH_CHECK and (tried.old or tried.new):
+            yield f"{'tried' if is_served(tried.new) else 'warning: tried'} GET {path}: {tried.statuses}"
+
+
+def rehearsed(results: Mapping[str, Tried]) -> tuple[str, ...]:
+    return tuple(path for path, tried in results.items() if tried.text and is_served(tried.new))
+
+
+def watching(verdict: Verdict, limit_s: float | None) -> str:
+    reason = f", since {verdict.doubt}" if verdict.doubt else ""
+    return f"watching for up to {verdict.watch_length_s(limit_s):g} s{reason}"
+
+
+def worse(verdict: Verdict) -> str:
+    remedy = verdict.notes.get("remedy", "--watch 0")
+    return f"{_WORSE}: {verdict.why_worse or verdict}\n{visitors_got(verdict)}\n{_KEEP} {remedy}"
+
+
+def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
+    if doubt := verdict.doubt or verdict.notes.get("unsettled"):
+        yield f"not verified: too few requests to tell whether it is worse: {doubt}"
+    elif pages or verdict.new.served:
+        judged = f"{verdict.new.total} request{'' if verdict.new.total == 1 else 's'}"
+        yield f"not {_WORSE}: rehearsed {', '.join(pages) or 'no page'}, and judged {judged}"
+    else:
+        yield "not verified: too little traffic, and no page to rehearse: add --try PATH, or the label rosterd.try"
+    if any(verdict.got.values()):
+        yield visitors_got(verdict)
+    if closed := verdict.notes.get("closed"):
+        yield f"warning: the new version refuses {closed}"
+    if slower := verdict.notes.get("slower"):
+        yield f"warning: the new version is several times slower at {slower}"
+
+
+def visitors_got(verdict: Verdict) -> str:
+    parts = []
+    for outcome in OUTCOMES:
+        number, example = verdict.got.get(outcome, 0), verdict.notes.get(outcome)
+        words = f"{number} {'rescued by the old version' if outcome == 'rescued' else outcome}"
+        parts.append(f"{words} ({example})" if number and example else words)
+    return f"requests: {', '.join(parts)}"

@@ -1,0 +1,91 @@
+"""The rehearsal, and the verdict by route, with HAProxy's own counts."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from tests.scenarios import test_switch
+from tests.scenarios.test_switch import DECLARED, failed
+from tests.support.deploying import Run, ask, visitors
+
+cluster = test_switch.cluster
+
+WATCH = ["--watch=90"]
+UPGRADE = {"Connection": "upgrade", "Upgrade": "websocket", "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}
+
+
+def page(script):
+    return f'<script src="{script}"></script><a href="/logout"></a>'
+
+
+def test_bad_page_meets_no_visitor_and_an_open_page_finds_its_files(cluster):
+    [balancer], site = cluster(replicas=1, statuses={"GET /": page("/app-1a8e3d.js")})
+    new_page = page("/app-2b7f9c.js")
+    for statuses, named in (({"GET /": "http://shop/"}, "loop"), ({"GET .*": new_page}, "/app-2b7f9c.js")):
+        run = Run(site, "bad", statuses)
+        assert run.finish() == 1, run.messages
+        assert named in run.messages
+    assert balancer.daemon.events("deploy.switched") == []
+
+    run = Run(site, "2", {"GET /export": 403, "GET (?!/app-2b).*": new_page}, ["--watch=8"]).until("gets all requests")
+    assert ask(balancer, "GET /app-1a8e3d.js").version == "1"
+    assert ask(balancer, "GET /view/app.js", Accept="text/html").version == "2"
+    assert {ask(balancer, "GET /export").status for _ in range(9)} == {403}
+    assert set(run.started[0].server.seen()[:2]) == {"GET /", "GET /app-2b7f9c.js"}
+
+    # The script is dead from here on.
+    balancer.daemon.wait_event("deploy.abandoned", within=90)
+    balancer.until(lambda: ask(balancer, "GET /app-1a8e3d.js").version == "2", "the end of the fallback")
+    assert run.finish() == 0, run.messages
+    assert "9 refused (GET /export)" in run.messages
+
+
+@pytest.mark.parametrize("rules", [{}, {"rate_limit_per_s": 1000, "sticky": "cookie"}], ids=["plain", "with rules"])
+def test_each_route_is_judged_by_the_old_version(cluster, rules):
+    settings = DECLARED | {"declared": [{"hosts": ["*"], **rules}]}
+    [balancer], site = cluster(settings=settings, replicas=1, statuses={"GET /live": 101})
+    [old] = site.containers.values()
+    for _ in range(3):
+        assert ask(balancer, "GET /live", **UPGRADE).status == 101
+        assert not failed([ask(balancer, "POST /order"), ask(balancer, "GET /slow")])
+
+    rows = [({"POST .*": 403}, "POST /order", {}, "--closes /order")]
+    if not rules:
+        rows += [
+            ({"GET /item/.*": 500}, "GET /item/{}", {}, "GET /item/* got 500"),
+            ({"GET /cart": "http://shop/cart"}, "GET /cart", {}, "GET /cart got a redirect loop"),
+            ({"GET /live": 404}, "GET /live", UPGRADE, "WebSocket /live got 404"),
+        ]
+    for statuses, request, headers, named in rows:
+        run = Run(site, "bad", statuses, WATCH).until("gets all requests")
+        for number in range(5):
+            ask(balancer, request.format(number), **headers)
+        assert run.finish() == 1, run.messages
+        assert named in run.messages
+    assert old.server.seen().count("POST /order") == 3
+
+    if rules:
+        run = Run(site, "bad", {"GET /slow": "hang"}, WATCH).until("gets all requests")
+        with ExitStack() as stack:
+            for _ in range(3):
+                client = stack.enter_context(socket.create_connection((balancer.address, balancer.haproxy.port)))
+                client.sendall(b"GET /slow HTTP/1.1\r\nHost: shop\r\n\r\n")
+            balancer.until(lambda: len(balancer.daemon.events("deploy.undone")) == 2, "the verdict")
+        assert run.finish() == 1, run.messages
+        assert "3 unanswered (GET /slow)" in run.messages
+
+
+def test_release_may_close_writes_and_change_its_name(cluster):
+    tags = {"role": "shop", "hosts": "shop", "check": "/health"}
+    [balancer], site = cluster(replicas=1, tags=tags)
+    with visitors([balancer], ("GET /a", "GET /b", "GET /c", "POST /order/7")):
+        run = Run(site, "2", {"POST .*": 403, "host new": 400}, ["--watch=3", "--closes=/order"])
+        assert run.finish() == 0, run.messages
+        assert "POST /order/* (403)" in run.messages
+        run = Run(site, "3", {"host shop": 400}, tags={"hosts": "new"})
+        assert run.finish() == 0, run.messages
+    balancer.until(lambda: ask(balancer, "GET /").status == 404, "the end of the old name")
+    assert ask(balancer, "GET /", Host="new").version == "3"
