@@ -1,4 +1,4 @@
-"""An ASGI application that passes rosterd's health check, and fails the part FAILS of all other requests."""
+"""An ASGI application that serves `/`, and fails the part FAILS of all other requests."""
 
 import asyncio
 import os
@@ -14,8 +14,7 @@ async def app(scope, receive, send):
     while (await receive()).get("more_body"):
         pass
     await asyncio.sleep(0.02)
-    is_check = (b"user-agent", b"rosterd-health-check") in scope["headers"]
-    status = 200 if is_check or random.random() >= FAILS else 500  # noqa: S311  no secret
+    status = 200 if scope["path"] == "/" or random.random() >= FAILS else 500  # noqa: S311  no secret
     body = f"{VERSION} {socket.gethostname()}".encode()
     await send({"type": "http.response.start", "status": status, "headers": [(b"content-length", b"%d" % len(body))]})
     await send({"type": "http.response.body", "body": body})

@@ -1,156 +1,127 @@
-"""`rosterd-deploy` says only what it has verified: real requests, Docker's HEALTHCHECK, migrations and Compose's plan.
-
-The application has no `rosterd.role`, and the balancer is in another project.
-"""
+"""`rosterd-deploy` on a Docker host: real requests, Docker's HEALTHCHECK, migrations, and what it refuses to begin."""
 
 from __future__ import annotations
 
-import asyncio
-import json
 import shutil
-from collections.abc import AsyncIterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-import pytest
+from tests.e2e.hosts import Host
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.quick_start import failed
+from tests.e2e.readme import PYTHON, add_host, containers, until_served, write_project
 
-from compose.containers.engine import Engine
-from tests.e2e.quick_start import QuickStart, build_app, failed
+pytestmark = needs_lab
 
-PYTHON = ("/usr/bin/python3.13", "-S", "-c")
 ONCE = {"condition": "service_completed_successfully"}
-CLUSTER = {"default": {"aliases": ["cluster"]}}
-EDGE = {
-    "services": {
-        "balancer": {
-            "image": "rosterd-balancer",
-            "ports": ["${HTTP_PORT}:80"],
-            "environment": {"ROSTERD_SERVICES": '[{"name": "app", "match": {"paths": "/"}}]'},
-            "volumes": ["keys:/var/lib/cluster"],
-            "networks": CLUSTER,
-        },
-        "registrar": {
-            "image": "rosterd-registrar",
-            "volumes": ["keys:/var/lib/cluster:ro", "/var/run/docker.sock:/var/run/docker.sock"],
-            "networks": CLUSTER,
-        },
-    },
-    "volumes": {"keys": {}},
-}
+IMAGE = "${IMAGE:-my-app}"
+FLAKY = {"environment": {"FAILS": "${FAILS:-0}"}, "volumes": ["../flaky_app.py:/app/plain.py:ro"]}
 
 
 def step(code: str, **rest: object) -> dict[str, object]:
-    return {"image": "${IMAGE}", "command": [*PYTHON, code], "volumes": ["./data:/data"], **rest}
+    return {"image": IMAGE, "command": [*PYTHON, code], "volumes": ["./data:/data"], **rest}
 
 
-APP = {
-    "image": "${IMAGE}",
-    "labels": ["rosterd.paths=/", "rosterd.port=8000"],
-    "environment": {"FAILS": "${FAILS:-0}"},
-    "volumes": ["./flaky_app.py:/app/plain.py:ro"],
-    "networks": ["default", "edge"],
-    "healthcheck": {"test": ["CMD", *PYTHON, "${PROBE:-pass}"], "interval": "1s", "retries": 2},
-    "depends_on": {"seed": ONCE},
-}
-SHOP: dict[str, Any] = {
-    "services": {
-        "app": APP,
-        "seed": step("open('/data/steps', 'a').write('seed ')", depends_on={"migrate": ONCE}),
-        "migrate": step("${MIGRATE:-pass}; open('/data/steps', 'a').write('migrate ')"),
-    },
-    "networks": {"default": {"labels": {"a": "${LABEL:-1}"}}, "edge": {"name": "${EDGE}_default", "external": True}},
+MIGRATIONS = {
+    "seed": step("open('/data/steps', 'a').write('seed ')", depends_on={"migrate": ONCE}),
+    "migrate": step("${MIGRATE:-pass}; open('/data/steps', 'a').write('migrate ')"),
 }
 
 
-def project(folder: Path, image: str, compose: Sequence[str], content: dict[str, Any]) -> QuickStart:
-    (folder / "project.json").write_text(json.dumps(content))
-    return QuickStart(folder, f"{image}:1", compose, folder / "project.json")
+@dataclass
+class Project:
+    """Its site has its name. `others` are its services besides `app`."""
+
+    host: Host
+    name: str
+    others: dict[str, object]
+
+    def write(self, **app: object) -> None:
+        shutil.copy(Path(__file__).with_name("flaky_app.py"), self.host.home)
+        services = {"app": {"image": IMAGE, "labels": [f"rosterd.hosts={self.name}"], **app}, **self.others}
+        write_project(self.host, self.name, services, networks={"default": {"labels": {"a": "${LABEL:-1}"}}})
+
+    def deploy(self, code: int, options: str = "", **variables: str) -> str:
+        """Return the messages. Unless the deploy succeeds, the containers must be as before."""
+        before = containers(self.host, self.name)
+        done = self.host.attempt(f"cd {self.name}; ../rosterd-deploy {options} app", variables)
+        assert done.returncode == code, done.stderr
+        assert (containers(self.host, self.name) == before) is bool(code), done.stderr
+        return done.stderr
+
+    @property
+    def steps(self) -> list[str]:
+        return (self.host.home / self.name / "data" / "steps").read_text().split()
 
 
-@pytest.fixture(scope="module")
-def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of them
-    return build_app("no-shell")
-
-
-@pytest.fixture
-async def shop(image: str, tmp_path: Path) -> AsyncIterator[QuickStart]:
-    edge, shop = (project(tmp_path, image, Engine.find("rosterd").compose_command, each) for each in (EDGE, SHOP))
-    shop.ports, shop.environ["EDGE"] = edge.ports, edge.project
-    shutil.copy(Path(__file__).with_name("flaky_app.py"), shop.folder)
-    try:
-        await edge.compose("up", "-d")
-        yield shop
-    finally:
-        shop.remove_all()
-        edge.remove_all()
-
-
-async def deploy(shop: QuickStart, code: int, *options: str, **variables: str) -> str:
-    """Deploy with these variables, and return the messages. Unless it succeeds, the containers must be as before."""
-    before = await shop.containers("app")
-    settings = (f"{name}={value}" for name, value in variables.items())
-    done = await shop.attempt("env", *settings, "./rosterd-deploy", *options, "app")
-    assert done.returncode == code, done.stderr
-    assert (await shop.containers("app") == before) is bool(code), done.stderr
-    return done.stderr
-
-
-def steps(shop: QuickStart) -> list[str]:
-    return (shop.folder / "data" / "steps").read_text().split()
-
-
-async def test_only_a_verified_version_stays(shop: QuickStart, image: str) -> None:
-    await shop.up(1)
-    await shop.until_served(1, "1")
-    async with shop.traffic(20) as responses:
-        errors = await deploy(shop, 1, FAILS="1")
-    assert ": worse than" in errors
-    assert "the old ones go on" in errors
-    assert {each.method for each in failed(responses)} <= {"POST"}
-    assert failed(responses[-10:]) == []
-    assert "GET /cart?a=1&b" in await deploy(shop, 1, "--skip-init", "--try", "/cart?a=1&b", FAILS="1")
-
-    async with shop.traffic() as responses:
-        assert "no database" in await deploy(shop, 1, "--skip-init", PROBE="raise SystemExit('no database')")
-        assert "no such table" in await deploy(shop, 1, MIGRATE="raise SystemExit('no such table')")
-        if "--dry-run" in await shop.compose("--help"):
-            await deploy(shop, 2, LABEL="2")
-        assert ": not worse" in await deploy(shop, 0, "--watch", "8", IMAGE=f"{image}:2")
+def test_only_a_verified_version_stays(lab: Lab, web: Host) -> None:
+    shop = Project(web, "shop", MIGRATIONS)
+    probe = {"test": ["CMD", *PYTHON, "${PROBE:-pass}"], "interval": "1s", "retries": 2}
+    shop.write(**FLAKY, healthcheck=probe, depends_on={"seed": ONCE})
+    web.run("cd shop; docker compose up -d")
+    until_served(lab, web, 1)
+    with lab.stranger.traffic(web.address, "shop/cart") as responses:
+        assert "rescued by the old version (GET /cart)" in shop.deploy(1, FAILS="1")
+        assert "GET /cart?a=1&b" in shop.deploy(1, "--skip-init --try '/cart?a=1&b'", FAILS="1")
+        assert "ValueError" in shop.deploy(1, "--skip-init", FAILS="a crash at the start")
+        assert "no database" in shop.deploy(1, "--skip-init", PROBE="raise SystemExit('no database')")
+        assert "no such table" in shop.deploy(1, MIGRATE="raise SystemExit('no such table')")
+        shop.deploy(2, LABEL="2")
+        assert ": not worse" in shop.deploy(0, "--watch 3 --closes '/old/*'", IMAGE="other-app")
     assert failed(responses) == []
-    assert steps(shop) == ["migrate", "seed"] * 3
-
-    hooked = {**SHOP, "services": {**SHOP["services"], "app": {**APP, "pre_start": [{"command": [*PYTHON, "pass"]}]}}}
-    (shop.folder / "compose.yaml").write_text(json.dumps(hooked))
-    assert "pre_start" in await deploy(shop, 2)  # before 5.3, Compose itself refuses the key
+    assert shop.steps == ["migrate", "seed"] * 3
 
 
-async def test_migrations_run_with_the_standalone_compose(shop: QuickStart) -> None:
-    shop.command = (shutil.which("docker-compose") or pytest.skip("needs the program docker-compose"),)
-    shop.environ["COMPOSE"] = shop.command[0]
-    await shop.up(1)
-    assert "not verified: too little traffic" in await deploy(shop, 0, "--watch", "1")
-    assert steps(shop) == ["migrate", "seed"] * 2
-
-
-async def test_one_deploy_at_a_time_and_back_by_hand(shop: QuickStart, image: str) -> None:
-    await shop.up(2)
-    await shop.until_served(2, "1")
-    assert "no previous version" in await deploy(shop, 2, "--rollback")
-    async with shop.traffic(20) as responses:
-        command = "env", f"IMAGE={image}:2", "./rosterd-deploy", "--skip-init", "--watch", "8", "app"
-        refused, done = sorted(
-            await asyncio.gather(*(shop.attempt(*command) for _ in "ab")), key=lambda run: -run.returncode
-        )
+def test_one_deploy_at_a_time_and_back_by_hand(lab: Lab, web: Host) -> None:
+    wiki = Project(web, "wiki", {})
+    wiki.write(**FLAKY)
+    web.run("cd wiki; docker compose up -d --scale app=2")
+    until_served(lab, web, 2, "wiki")
+    assert "no previous version" in wiki.deploy(2, "--rollback")
+    with lab.stranger.traffic(web.address, "wiki/cart", methods=("GET", "POST")) as responses:
+        with ThreadPoolExecutor() as threads:
+            runs = threads.map(web.attempt, ["cd wiki; IMAGE=other-app ../rosterd-deploy --watch 3 app"] * 2)
+        done, refused = sorted(runs, key=lambda run: run.returncode)
         assert (refused.returncode, done.returncode) == (2, 0), refused.stderr + done.stderr
         assert "is being deployed by" in refused.stderr
-        await shop.until_served(2, "2")
-        assert len((await shop.compose("ps", "--all", "-q", "app")).split()) == 2
+        until_served(lab, web, 2, "wiki", "2")
 
         # The same version again, which is no version to go back to.
-        await deploy(shop, 0, "--skip-init", "--watch", "0", IMAGE=f"{image}:2")
+        wiki.deploy(0, "--watch 0", IMAGE="other-app")
 
-        # The file now has a definition that would fail, and the migration too.
-        await deploy(shop, 0, "--rollback", "--watch", "1", FAILS="1", MIGRATE="raise SystemExit(1)")
-        await shop.until_served(2, "1")
+        # The file now has a definition that would fail, and a migration too.
+        wiki.others = MIGRATIONS
+        wiki.write(**FLAKY, depends_on={"seed": ONCE})
+        wiki.deploy(0, "--rollback --watch 1", FAILS="1", MIGRATE="raise SystemExit(1)")
+        until_served(lab, web, 2, "wiki", "1")
     assert failed(responses) == []
-    assert len((await shop.compose("ps", "-q", "app")).split()) == 2
+    assert len(web.run("cd wiki; docker compose ps --all -q app").split()) == 2
+
+
+def test_what_would_go_wrong_is_refused_or_named(lab: Lab, web: Host) -> None:
+    blog = Project(web, "blog", {**MIGRATIONS, "worker": {"image": IMAGE}})
+    usual = {"volumes": ["./data:/data"], "ports": ["8000", "9000-9009:8000"], "depends_on": {"seed": ONCE}}
+    blog.write(**usual)
+    composes = ["docker compose", *filter(None, [shutil.which("docker-compose")])]
+    web.run(f"cd blog; {composes[-1]} up -d")
+    for change, named in (
+        ({"container_name": "blog"}, "has a container_name"),
+        ({"ports": ["8080:8000"]}, "fixed port 8080"),
+        ({"ports": ["127.0.0.1:8080:8000"]}, "fixed port 8080"),
+        ({"volumes": ["./my data:/data"]}, "blog/my data"),
+        ({"pre_start": [{"command": [*PYTHON, "pass"]}]}, "pre_start"),  # before 5.3, Compose itself refuses the key
+    ):
+        blog.write(**usual | change)
+        for compose in composes:
+            assert named in blog.deploy(2, COMPOSE=compose)
+
+    blog.write(**usual, build=".")
+    other = add_host(lab, "other")
+    other.docker("tag", "other-app", "my-app")
+    assert "is not the same" in blog.deploy(2, f"--on default --on {other.url}")
+
+    messages = blog.deploy(0, "--watch 0", IMAGE="other-app", COMPOSE=composes[-1])
+    assert "is newer than the image" in messages
+    assert "worker will stay" in messages
+    assert blog.steps == ["migrate", "seed"] * 2
