@@ -402,7 +402,7 @@ def _why_worse(deploy: Deploy, facts: Facts) -> str:
     if facts.worse_on_older:
         return f"worse than the old version: {facts.worse_on_older}"
     undone = [name for name, each in facts.standings.items() if each.phase in (Phase.UNDONE, Phase.DROPPED)]
-    if undone and not facts.standings[undone[0]].new_up:
+    if undone and not facts.standings[undone[0]].new_up and not facts.verdict.why_worse:
         return _NONE_PASSES
     if undone or (deploy.switch.is_watched and deploy.step is not Step.RETIRE and facts.verdict.why_worse):
         return deploy_words.worse(facts.verdict)

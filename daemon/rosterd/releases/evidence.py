@@ -87,6 +87,11 @@ class Record:
     waiting: list[float] = field(default_factory=list)
     """When the requests began that have no response, since the last one that was served."""
 
+    @property
+    def may_fail_in_both(self) -> bool:
+        """A crawler finds pages that were always broken, so one error on an unknown route is no evidence."""
+        return self.old.is_broken or (not self.old.total and self.new.total == 1)
+
     def miss(self, status: int, number: int, now: float) -> None:
         if is_error(status) != is_error(self.status):
             self.misses = 0
@@ -137,7 +142,7 @@ class Evidence:
                     self._note_fallback(event, status, number, now)
                 case Answered(route, server, status, after=None) if server in new:
                     self._note_answer(event, number, now)
-                    unrepeated_errors -= number if status >= 500 and self.routes[route].old.is_broken else 0
+                    unrepeated_errors -= number if status >= 500 and self.routes[route].may_fail_in_both else 0
                 case Answered(route):
                     del self._record(route).waiting[:number]
         self.errors += min(0, unrepeated_errors) if self._is_outage else unrepeated_errors
