@@ -14,6 +14,7 @@ from typing import TypeVar
 import pytest
 
 from tests.distribution import FilesAndLongTests, long_ones_first
+from tests.forks import Forks
 from tests.shared_fixtures import SharedFixtures
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
@@ -30,8 +31,15 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 IN_CI = os.environ.get("CI") == "true"
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--forks", type=int, default=0, help="run the tests in so many forks, unless -n or --pdb is given")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(SharedFixtures())
+    is_overruled = config.getoption("numprocesses", None) is not None or config.option.usepdb
+    if config.option.forks > 0 and not is_overruled:
+        config.pluginmanager.register(Forks(config.option.forks))
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -71,7 +79,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> FilesAndLongTests | None:
-    """Choose how `make test` hands out tests; any other `--dist` is left as it is."""
+    """Choose how xdist hands out tests; any other `--dist` is left as it is."""
     if config.getoption("dist") != "loadfile":
         return None
     config.option.loadscopereorder = False

@@ -7,7 +7,7 @@ short tests of the others fill the gaps at the end. A test with the mark `minute
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -25,8 +25,20 @@ class FilesAndLongTests(LoadScopeScheduling):  # type: ignore[misc]  # as above
 
     def _split_scope(self, nodeid: str) -> str:
         """Return the name of what is handed out together with this test; xdist has it as a method to override."""
-        path, _, _ = nodeid.partition("::")
-        return path if stays_together(path) else nodeid
+        return batch_name(nodeid)
+
+
+def batch_name(nodeid: str) -> str:
+    path, _, _ = nodeid.partition("::")
+    return path if stays_together(path) else nodeid
+
+
+def batches_of(items: list[pytest.Item]) -> list[list[pytest.Item]]:
+    """Group the tests that are handed out together, and keep their order."""
+    batches = defaultdict(list)
+    for item in items:
+        batches[batch_name(item.nodeid)].append(item)
+    return list(batches.values())
 
 
 @cache

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Self
 
 import pytest
 
-from tests.support.loopback import GOSSIP_PORT
+from tests.support.loopback import GOSSIP_PORT, own_numbers
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -44,8 +44,6 @@ _STRIDE = 37
 SHARED = "shared"
 """An island's interface in a shared network."""
 
-_numbers = itertools.count(os.getpid() * _STRIDE)
-
 
 def _subnet(number: int) -> str:
     return f"10.213.{number % _SUBNETS}"
@@ -57,7 +55,9 @@ def _free_number() -> int:
         ["ip", "-oneline", "-4", "address"], capture_output=True, text=True, timeout=_COMMAND_S, check=True
     )
     return next(
-        number for number in itertools.islice(_numbers, _SUBNETS) if f" {_subnet(number)}." not in answer.stdout
+        number
+        for number in itertools.islice(own_numbers(_STRIDE), _SUBNETS)
+        if f" {_subnet(number)}." not in answer.stdout
     )
 
 

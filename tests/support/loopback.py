@@ -13,6 +13,7 @@ from __future__ import annotations
 import itertools
 import os
 import socket
+from collections.abc import Iterator
 
 GOSSIP_PORT = 7946
 RPC_PORT = 7373
@@ -29,9 +30,13 @@ _PORTS = range(20_000, 32_768)
 _PORT_STRIDE = 1_571
 """The number of ports between two processes with consecutive pids."""
 
-# The counters of this process: uniqueness is the whole point.
-_numbers = itertools.count((os.getpid() * _STRIDE % _BLOCKS) * _PER_BLOCK)
-_port_numbers = itertools.count(os.getpid() * _PORT_STRIDE)
+_counters: dict[tuple[int, int], Iterator[int]] = {}
+
+
+def own_numbers(stride: int) -> Iterator[int]:
+    """Return this process's counter that begins at its pid times `stride`. A fork does not continue its parent's."""
+    pid = os.getpid()
+    return _counters.setdefault((pid, stride), itertools.count(pid * stride))
 
 
 def free_address(*ports: int) -> str:
@@ -41,7 +46,7 @@ def free_address(*ports: int) -> str:
         RuntimeError: all addresses that were tried were taken.
     """
     wanted = (GOSSIP_PORT, RPC_PORT, *ports)
-    for number in itertools.islice(_numbers, _TRIES):
+    for number in itertools.islice(own_numbers(_STRIDE * _PER_BLOCK), _TRIES):
         block, host = divmod(number, _PER_BLOCK)
         address = f"127.77.{block % _BLOCKS}.{host + 1}"
         if all(is_free(address, port) for port in wanted):
@@ -55,7 +60,7 @@ def free_port(address: str = "127.0.0.1") -> int:
     Raises:
         RuntimeError: no port could be bound.
     """
-    for number in itertools.islice(_port_numbers, len(_PORTS)):
+    for number in itertools.islice(own_numbers(_PORT_STRIDE), len(_PORTS)):
         port = _PORTS[number % len(_PORTS)]
         if is_free(address, port):
             return port
