@@ -1,14 +1,13 @@
 """Rules for the unit tests: how much hypothesis tries, and a clean environment.
 
-CI tries ten times as many examples as a developer's machine, and the same ones each time. `--hypothesis-profile ci`
-does so anywhere.
+Each run tries the same examples. `--hypothesis-profile ci` tries ten times as many, and `--hypothesis-profile random`
+as many new ones.
 
 A failure of hypothesis prints a line `@reproduce_failure(...)` that repeats it anywhere.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -17,13 +16,21 @@ from hypothesis import HealthCheck, settings
 from tests.support.clean_environment import clean_environment
 
 # No deadline: what takes long on a busy machine is not wrong.
-settings.register_profile("unit", max_examples=10, deadline=None, print_blob=True)
-settings.register_profile("ci", settings.get_profile("unit"), max_examples=100, derandomize=True)
+settings.register_profile(
+    "unit",
+    max_examples=10,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=True,
+    print_blob=True,
+)
+settings.register_profile("ci", settings.get_profile("unit"), max_examples=100)
+settings.register_profile("random", settings.get_profile("ci"), derandomize=False)
 # `make mutants` runs a test hundreds of times, always in the same way, and some of them in one process.
 settings.register_profile(
     "mutants", settings.get_profile("ci"), max_examples=20, suppress_health_check=list(HealthCheck)
 )
-settings.load_profile("ci" if os.environ.get("CI") == "true" else "unit")
+settings.load_profile("unit")
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -19,6 +19,7 @@ from rosterd.policy.inputs import EndpointHistory
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.deciding import LIMITS, NODES, served_by, web
 from tests.support.members import clusters, record
+from tests.support.seeds import seeds
 
 OTHER = ServiceSettings(name="other", match={"role": "other"}, hosts=("other.example",), port=80)
 SERVICES = (NODES, OTHER, ServiceSettings(name="few", match={"zone": "a"}, port=81, min_servers=0, max_servers=4))
@@ -136,13 +137,14 @@ FULL_AND_ONE_PLACE = [
 """There is no room for the last member, and another member has the same address."""
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize(
     ("max_servers", "limits"), [(3, LIMITS), (1_000, LIMITS), (4, PolicySettings(stable_addresses=False))]
 )
 def test_incremental_decision_for_single_members_equals_the_complete_one(max_servers, limits):
     """Members fail, flap, have invalid tags and claim addresses of others. An operator and the guard interfere."""
     rng = Random(max_servers)  # noqa: S311  a seeded test
-    sequences = [FULL_AND_ONE_PLACE, *([random_event(rng) for _ in range(12)] for _ in range(80))]
+    sequences = [FULL_AND_ONE_PLACE, *([random_event(rng) for _ in range(12)] for _ in seeds(80))]
     incremental = sum(run(sequence, max_servers, limits).by_change for sequence in sequences)
     assert incremental > sum(map(len, sequences)) / 2
 

@@ -15,6 +15,7 @@ from serf_rpc.known_members import MAX_NAMES, MIN_MEMBERS
 from serf_rpc.rhythm import Rhythm
 from serf_rpc.session import MemberList, Session
 from serf_rpc.session_steps import State
+from tests.support.seeds import seeds
 
 RHYTHM = Rhythm(members_interval=2.0)
 STEP_S = 0.01
@@ -333,7 +334,8 @@ class UnreliableLog:
                 self.agent.holds = True
 
 
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(100))
 def test_table_equals_the_agents_although_log_lines_are_lost(seed: int) -> None:
     """It is equal at once if each change had its line, and else after a pause. No member returns to an old state."""
     faults = UnreliableLog(Random(seed))  # noqa: S311  no secret

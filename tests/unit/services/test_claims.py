@@ -13,6 +13,7 @@ from rosterd.services.routes import Router
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings
 from tests.support.members import record, table_of
+from tests.support.seeds import seeds
 
 APPS = {"hosts": ["*.apps.test"]}
 ANY = {"hosts": ["*"]}
@@ -199,7 +200,8 @@ def test_role_does_not_take_a_name_of_another_block_while_a_server_stays_behind(
     assert site.table.by_name["shop"].allow
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(40))
 def test_each_route_has_the_rules_of_its_block_after_any_changes(seed):
     """The block of a name is its second label, and each block allows another network."""
     rng = random.Random(seed)  # noqa: S311
@@ -255,7 +257,8 @@ def test_block_without_room_closes_its_names_to_present_members_too():
     assert (closed.claims, closed.route("shop.apps.test"), list(closed.refused)) == ({}, None, ["a"])
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(20))
 def test_no_route_has_two_owners_or_leaves_a_role_that_declares_it(seed):
     rng = random.Random(seed)  # noqa: S311
     site, members = Site(APPS | {"max_services": 3}, STRICT), {}
