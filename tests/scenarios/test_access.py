@@ -134,7 +134,9 @@ def test_rule_holds_on_this_way_in(guarded, way):
     for host, path in PLACES:
         refused = [ask(guarded, path, host, source=OUTSIDE) for _ in range(6 if host == "shop.test" else 1)]
         assert {(each.status, each.server) for each in refused} == {(guarded.refusal, None)}, (host, path)
-        if guarded.rule != "maintenance":
+        if guarded.rule == "maintenance":  # a service without a server answers 503 too, but with another value
+            assert {each.headers["retry-after"] for each in refused} == {"60"}, (host, path)
+        else:
             assert ask(guarded, path, host, credentials(), SESSION, source=INSIDE).server, (host, path)
     assert ask(guarded, "/administer", "open.test", source=OUTSIDE).status == 200
 
@@ -156,7 +158,10 @@ def test_rule_comes_before_the_wait_for_a_server(guarded, web):
     with ThreadPoolExecutor() as pool:
         allowed = pool.submit(guarded.get, "/", "waits.test", credentials(), SESSION, source=INSIDE)
         until(lambda: allowed.done() or waiting(), "the request waits")
-        assert guarded.get("/", "waits.test", source=OUTSIDE).status == guarded.refusal
+        refused = guarded.get("/", "waits.test", source=OUTSIDE)
+        assert refused.status == guarded.refusal
+        if guarded.rule == "maintenance":
+            assert (refused.headers["retry-after"], waiting()) == ("60", 0)
         guarded.haproxy.ask(f"{server} ready")
         assert allowed.result().status == (503 if guarded.rule == "maintenance" else 200)
 
@@ -165,9 +170,11 @@ def test_read_during_a_deploy_takes_the_hop_and_keeps_its_identity(guarded):
     def hops():
         return int(re.search(r"(?m)^rosterd:switch,BACKEND,(?:[^,]*,){5}(\d+)", guarded.haproxy.ask("show stat"))[1])
 
-    if guarded.rule != "maintenance":
-        before = hops()
-        response = guarded.get("/", "deployed.test", credentials(), SESSION, source=INSIDE)
+    before = hops()
+    response = guarded.get("/", "deployed.test", credentials(), SESSION, source=INSIDE)
+    if guarded.rule == "maintenance":
+        assert (response.status, response.headers["retry-after"], hops()) == (503, "60", before)
+    else:
         assert (response.status, hops()) == (200, before + 1)
         assert (b"remote-user: ada" in response.body) is (guarded.rule == "forward_auth")
 
@@ -194,16 +201,14 @@ def test_no_spelling_leads_out_of_an_exempt_prefix(guarded):
         readings = [posixpath.normpath(read(path)) for read in READINGS]
         return not all(f"{each}/".startswith("/hooks/") for each in readings)
 
-    if guarded.rule in {"basic_auth_file", "forward_auth"}:
-        paths = [path for path in (f"/hooks{each}" for each in spellings(1500)) if leaves(path)]
-        assert len(paths) > 100
-        assert [path for path in paths if guarded.get(path, "named.test", source=OUTSIDE).server] == []
+    paths = [path for path in (f"/hooks{each}" for each in spellings(1500)) if leaves(path)]
+    assert len(paths) > 100
+    assert [path for path in paths if guarded.get(path, "named.test", source=OUTSIDE).server] == []
 
 
 def test_route_to_a_backend_that_is_not_there_does_not_reach_the_default_service(guarded):
-    if guarded.rule != "maintenance":
-        guarded.haproxy.ask(f"add map {guarded.settings.proxy.hosts_file} early.test early")
-        assert guarded.get("/", "early.test", source=OUTSIDE).status == 404
+    guarded.haproxy.ask(f"add map {guarded.settings.proxy.hosts_file} early.test early")
+    assert guarded.get("/", "early.test", source=OUTSIDE).status == 404
 
 
 # --- an open and a protected service that share their servers -----------------------------------------------------

@@ -250,5 +250,7 @@ def test_log_collector_is_the_given_one_or_expected_with_a_spool_volume() -> Non
     assert log_collector({"NODE_SPOOL": "/", "LOGS_HOST": ""}) == ""
 
 
-def test_log_collector_is_not_looked_up_before_the_start(tmp_path: Path) -> None:
+def test_log_collector_is_not_looked_up_before_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for lookup in "getaddrinfo", "gethostbyname", "gethostbyname_ex":
+        monkeypatch.setattr(socket, lookup, lambda name, *_, **__: pytest.fail(f"{name} was looked up"))
     assert log_collector({"NODE_SPOOL": str(tmp_path)}) is None
