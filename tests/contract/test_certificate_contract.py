@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from rosterd.certificates.changes import Certificate, CopyChange, Loaded, changes_of_copies, path_of
+from rosterd.certificates.changes import Certificate, CopyChange, Loaded, changes_of_copies, marker_of, path_of
 from rosterd.certificates.keeper import (
     CertificateRefused,
     change_certificate,
@@ -51,10 +51,12 @@ class Running:
 
 
 @contextmanager
-def running(directory: Path, sites: Mapping[str, Certificate]) -> Iterator[Running]:
+def running(directory: Path, sites: Mapping[str, Certificate], without: Iterable[str] = ()) -> Iterator[Running]:
     """Start HAProxy with these copies and the placeholder as its default certificate."""
     haproxy, copies = HAProxyProcess(directory), directory / "tls"
     write_copies(copies, sites, changes_of_copies(sites, {}))
+    for path in without:
+        (copies / path).unlink()
     bind = f"bind {haproxy.address}:8443 ssl crt {copies / DEFAULT_CERTIFICATE} crt {copies / CERTIFICATES}"
     haproxy.config.write_text(haproxy.text("s", "frontend tls", f"    {bind}"), encoding="utf-8")
     haproxy.start()
@@ -145,10 +147,8 @@ def test_largest_certificate_for_the_runtime_api_is_taken(haproxy: Running) -> N
 def test_large_copy_of_an_earlier_release_is_recognised_by_its_serial(tmp_path: Path) -> None:
     """It has no marker, and HAProxy cuts its response before the fingerprint."""
     large = with_names(440)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Certificate, "is_large", False)
-        with running(tmp_path, {PATH: large}) as haproxy:
-            loaded = haproxy.loaded()[PATH]
+    with running(tmp_path, {PATH: large}, without=[marker_of(PATH, large)]) as haproxy:
+        loaded = haproxy.loaded()[PATH]
     assert loaded == Loaded(large.serial, None)
     assert (loaded.matches(large), loaded.matches(FIRST)) == (True, False)
 

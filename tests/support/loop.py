@@ -156,6 +156,7 @@ class Loop:
     connect: Connect = by_socket
     metrics: Metrics = field(default_factory=Metrics)
     own_check: OwnCheck = passes
+    notifier: type[Notifier] = Notifier
     steps: LongSteps = field(default_factory=LongSteps)
     decisions: list[tuple[Outcome, float]] = field(default_factory=list)
     """Each decision that was recorded, with its time."""
@@ -183,7 +184,7 @@ class Loop:
                 renderer=IncrementalRenderer(self.renderer),
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),
-                notifier=Notifier(self.environ, 1, self.clock),
+                notifier=self.notifier(self.environ, 1, self.clock),
                 journal=Journal(traces("test"), self.metrics, self.clock),
                 clock=self.clock,
                 jitter=lambda: 0.0,

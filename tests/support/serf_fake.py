@@ -113,6 +113,8 @@ class FakeAgent:
         self.members: dict[str, FakeMember] = {}
         self.joinable: dict[str, FakeMember] = {}
         self.handlers: dict[str, Callable[[bytes], bytes | None]] = {}
+        self.instant_queries: set[bytes] = set()
+        """The names of the queries that end right after their responses, and not at their timeout."""
         self.coordinates: dict[str, list[float]] = {}
         """The coordinates of members by name; all other members are at the origin."""
         self.own_name = "fake"
@@ -457,9 +459,10 @@ class _Line:
         for name in names:
             for record in self._agent.query(name.decode(), payload):
                 self._send(seq, "", record)
+        lasts_s = 0 if body[b"Name"] in self._agent.instant_queries else nanoseconds / 1e9
         no_sender: Body = {"From": "", "Payload": None}
         for kind in ("ack", "done"):  # an agent may send hundreds of such acks before the end
-            asyncio.get_running_loop().call_later(nanoseconds / 1e9, self._send, seq, "", {"Type": kind, **no_sender})
+            asyncio.get_running_loop().call_later(lasts_s, self._send, seq, "", {"Type": kind, **no_sender})
 
     def _send(self, seq: int, error: str, body: Body | bytes | None = None) -> None:
         data = _encoded({"Error": error, "Seq": seq})

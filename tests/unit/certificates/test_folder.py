@@ -54,15 +54,20 @@ async def test_layout_gives_the_whole_certificate(tmp_path: Path, name: str, fil
         ({"a.pem": SITE.bundle, "b.pem": CHAIN}, "b.pem: it has no private key"),
         ({"a.crt": CHAIN, "a.key": ROOT.key_pem}, "a.crt: the key is not that of"),
         ({"a.crt": CHAIN, "a.key": KEY + b" " * 2**20}, r"a.crt: a.key has \d+ bytes, the limit is 1 MiB"),
-        (dict.fromkeys(("a.pem", "b.pem", "c.pem"), SITE.bundle), "3 certificates, the limit is 2"),
     ],
 )
-async def test_error_names_file_and_cause(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, files: Mapping[str, bytes], error: str
-) -> None:
-    monkeypatch.setattr(folder, "MAX_SOURCES", 2)
+async def test_error_names_file_and_cause(tmp_path: Path, files: Mapping[str, bytes], error: str) -> None:
     with pytest.raises(SettingsError, match=error):
         await Admission().checked(settings_with(tmp_path, files))
+
+
+async def test_number_of_certificates_is_limited(tmp_path: Path) -> None:
+    settings = settings_with(tmp_path, {"a.pem": SITE.bundle})
+    (first,) = tmp_path.rglob("a.pem")  # noqa: ASYNC240  nothing else runs
+    for number in range(folder.MAX_SOURCES):
+        first.with_name(f"{number}.pem").hardlink_to(first)
+    with pytest.raises(SettingsError, match="10001 certificates, the limit is 10000"):
+        await Admission().checked(settings)
 
 
 async def test_broken_link_of_certbot_is_an_error(tmp_path: Path) -> None:

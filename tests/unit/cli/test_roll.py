@@ -76,10 +76,10 @@ class Cluster:
 
 
 @pytest.fixture
-async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
-    """The cluster, with its agent started. The fake's members cannot tell queries apart, so the lock asks none."""
-    monkeypatch.setattr(roll_lock, "ATTEMPTS", 0)
+async def cluster() -> AsyncIterator[Cluster]:
+    """The cluster, with its agent started."""
     cluster = Cluster()
+    cluster.serf.instant_queries.add(roll_lock.QUERY.encode())
     await cluster.serf.start()
     yield cluster
     await cluster.serf.close()

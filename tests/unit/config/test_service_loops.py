@@ -2,7 +2,6 @@
 
 from contextlib import closing
 from ipaddress import IPv4Address
-from unittest.mock import patch
 
 import pytest
 
@@ -10,13 +9,14 @@ from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.renderer import Renderer
 from rosterd.config.server_loops import separated, whole
 from rosterd.config.template import MAX_TEXT, Part, Template
-from rosterd.config.template_engine import Sandbox, rendered
+from rosterd.config.template_engine import rendered
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.services.table import ServiceTable
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
+from tests.support.calls import counted_calls
 from tests.support.rendering import (
     EXTENDS,
     WHOLE_TEMPLATE,
@@ -113,9 +113,9 @@ def test_unknown_filter_is_found_in_a_file_that_no_condition_includes_yet():
 
 def test_template_is_compiled_once_for_whole_texts_and_for_frames():
     template, values = compile_template(each("once"), "t.j2"), variables("", ProxySettings(), (A,), ())
-    with patch.object(Sandbox, "compile", autospec=True, side_effect=Sandbox.compile) as compilations:
+    with counted_calls() as calls:
         assert whole(template, values, MAX_TEXT, {}) == separated(template, values, Loops(frozenset()), MAX_TEXT).frame
-    assert compilations.call_count == 1
+    assert calls["Reusing.prepare"] + calls["Sandbox.prepare"] == 1
 
 
 def test_reused_text_counts_toward_the_limit():

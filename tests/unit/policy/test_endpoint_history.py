@@ -113,11 +113,10 @@ def test_incremental_history_equals_the_complete_one(steps: list[tuple[float, di
         assert history == {("nodes", AT, port): uses for port, uses in whole.items() if uses}
 
 
-def test_number_of_endpoints_is_bounded(monkeypatch) -> None:
+def test_number_of_endpoints_is_bounded() -> None:
     """Members choose their addresses freely. The endpoints that were lost longest ago are forgotten first."""
     past = Past()
-    count = 50
-    monkeypatch.setattr(endpoint_history, "MAX_PLACES", count)
+    count = endpoint_history.MAX_PLACES
     first = {f"x{n}": Server(f"x{n}", 1, IPv4Address(n), 80, 100, AdminState.READY) for n in range(count)}
     past.serve({"nodes": first}, 0)
     past.serve(lines("a"), 1)

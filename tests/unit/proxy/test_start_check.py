@@ -115,9 +115,10 @@ def test_current_user_and_group_need_no_rights() -> None:
 
 
 def test_privileged_port_needs_a_capability(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """The kernel has a setting for the first unprivileged port."""
+    """The kernel has a setting for the first unprivileged port, which only root could change."""
     limit = tmp_path / "limit"
-    monkeypatch.setattr("rosterd.proxy.start_check._FIRST_UNPRIVILEGED", limit)
+    setting, read_text = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start"), Path.read_text
+    monkeypatch.setattr(Path, "read_text", lambda path, **how: read_text(limit if path == setting else path, **how))
     text = "frontend a\n    bind 127.0.0.1:81\n"
     limit.write_text("82\n", encoding="ascii")
     with pytest.raises(ConfigRefused, match=r"ports below 82.*CAP_NET_BIND_SERVICE"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -90,8 +91,12 @@ async def test_bug_in_a_turn_does_not_end_the_loop(loop: Loop) -> None:
     assert loop.report().running is not None
 
 
-async def test_bug_in_the_report_of_a_turn_does_not_end_the_loop(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Notifier, "status", lambda *_: 1 / 0)
+async def test_bug_in_the_report_of_a_turn_does_not_end_the_loop(loop: Loop) -> None:
+    class BrokenNotifier(Notifier):
+        def status(self, text: str) -> None:
+            raise ZeroDivisionError(text)
+
+    loop = replace(loop, notifier=BrokenNotifier)
     stop = asyncio.Event()
     with capture_logs() as logs:
         running = asyncio.create_task(loop.reconciler.run(stop))

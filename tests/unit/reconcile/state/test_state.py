@@ -16,7 +16,7 @@ from rosterd.model import (
     Status,
     Transition,
 )
-from rosterd.reconcile.state import AgentState, HAProxyState, ManualStates, Membership, Reachability
+from rosterd.reconcile.state import MAX_ANSWERED, AgentState, HAProxyState, ManualStates, Membership, Reachability
 from rosterd.settings import PolicySettings, ServiceSettings
 from tests.support.members import EVERY_NAME, record
 from tests.support.server_lines import running_with, server_line
@@ -229,15 +229,14 @@ class TestHAProxyState:
         haproxy.see(replace(RUNNING, backends={"nodes": {"web-1": untried}}), 0.0)
         assert (set(haproxy.answered), haproxy.answering) == (set(), {})
 
-    def test_servers_noted_first_are_forgotten_above_the_maximum(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_servers_noted_first_are_forgotten_above_the_maximum(self) -> None:
         """Those that answer now are kept."""
-        monkeypatch.setattr("rosterd.reconcile.state.MAX_ANSWERED", 2)
         haproxy = HAProxyState(0)
-        for name in ("web-1", "web-2", "web-3"):
-            haproxy.see(running_with(1, **{name: (100, AdminState.READY)}), 0.0)
-        assert list(haproxy.answered) == [("nodes", "web-2"), ("nodes", "web-3")]
-        haproxy.see(running_with(1, **dict.fromkeys(("web-2", "web-3", "web-4"), (100, AdminState.READY))), 0.0)
-        assert len(haproxy.answered) == 3
+        haproxy.answered = dict.fromkeys(("nodes", f"web-{number}") for number in range(MAX_ANSWERED))
+        haproxy.see(running_with(1, **dict.fromkeys(("web-0", "new"), (100, AdminState.READY))), 0.0)
+        assert len(haproxy.answered) == MAX_ANSWERED
+        assert ("nodes", "web-1") not in haproxy.answered
+        assert {("nodes", "web-0"), ("nodes", "new")} <= set(haproxy.answered)
 
     def test_own_server_of_the_template_is_neither_a_manual_state_nor_a_change(self) -> None:
         """Its maintenance is part of the template."""

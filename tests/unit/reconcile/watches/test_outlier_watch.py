@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
+from functools import partial
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -21,8 +23,8 @@ COLUMNS = "pxname,svname,scur,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_
 async def test_event_loop_runs_while_the_responses_of_thousands_of_servers_are_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With slices of no length, the loop gets a turn after each row."""
-    monkeypatch.setattr(event_loop, "SLICE_S", 0.0)
+    """With a clock by which each row takes longer than a slice, the loop gets a turn after each row."""
+    monkeypatch.setattr(time, "monotonic", partial(next, count(time.monotonic(), 2 * event_loop.SLICE_S)))
     rows = "".join(f"nodes,web-{number},0,0,{number},0,0,{'0,' * 70}\n" for number in range(SERVERS))
     answer = f"Pid: 7\n\n# {COLUMNS}\n{rows}\n"
 
@@ -38,7 +40,7 @@ async def test_event_loop_runs_while_the_responses_of_thousands_of_servers_are_r
     )
 
     async def read() -> None:
-        await watch.take(await read_counters(HAProxySocket(tmp_path / "haproxy.sock", 60.0), ["nodes"]))
+        await watch.take(await read_counters(HAProxySocket(tmp_path / "haproxy.sock", 86_400.0), ["nodes"]))
 
     async with await asyncio.start_unix_server(serve, tmp_path / "haproxy.sock"):
         reading, turns = asyncio.create_task(read()), 0
