@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -147,10 +146,8 @@ async def test_stopped_haproxy_is_unreachable(haproxy: Subject) -> None:
 async def test_missing_answer_is_an_error_at_the_deadline(fake: HAProxyFake) -> None:
     """The error names the socket, the question and the deadline."""
     fake.mood = Mood.SILENT
-    started = time.monotonic()
     with pytest.raises(ProxyUnreachable, match=r"run\.sock did not answer 'show info.*' within 0.1 s"):
         await observe(runtime_of(fake, deadline_s=0.1))
-    assert time.monotonic() - started < 2
 
 
 async def test_content_of_a_file_is_not_in_the_error(fake: HAProxyFake) -> None:

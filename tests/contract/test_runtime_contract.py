@@ -649,12 +649,11 @@ def long_request(haproxy: HAProxyProcess, path: str) -> Iterator[_Answer]:
     """Keep a request running meanwhile."""
     answer = _Answer(haproxy, path)
     answer.start()
-    started = time.monotonic()
     try:
         yield answer
     finally:
         answer.join(WITHIN_S)
-        assert time.monotonic() - started < 2 * WITHIN_S
+        assert not answer.is_alive(), "the request has not ended"
 
 
 async def test_requests_are_counted_although_a_frontend_has_the_name_of_the_service(tmp_path: Path) -> None:

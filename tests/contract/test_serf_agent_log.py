@@ -3,26 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-import time
+from collections.abc import Mapping
 from pathlib import Path
 
 from rosterd.serf.rpc import ask_balancers
 from serf_rpc import QueryEvent, connect
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
+from tests.support.waiting import WITHIN_S
 
 QUERY_S = 2.0
 
 
+async def ask_and_answer(serf: SerfAgent, query_s: float) -> Mapping[str, bytes]:
+    """Send a query that lasts so long, answer it at once, and return the responses."""
+    async with asyncio.timeout(WITHIN_S), connect(serf.rpc_address) as agent, agent.stream("query:ping") as queries:
+        asking = asyncio.create_task(ask_balancers(serf.rpc_address, None, "ping", b"", ["lb1"], query_s))
+        query = await anext(aiter(queries))
+        assert isinstance(query, QueryEvent)
+        await agent.respond(query, b"pong")
+        return await asking
+
+
+async def test_last_answer_ends_the_wait_before_the_query_ends(tmp_path: Path) -> None:
+    with SerfAgent(free_address(), tmp_path, "lb1", tags={"role": "balancer"}) as serf:
+        assert await ask_and_answer(serf, 10 * WITHIN_S) == {"lb1": b"pong"}
+
+
 async def test_early_answers_and_hang_ups_are_no_errors(tmp_path: Path) -> None:
     with SerfAgent(free_address(), tmp_path, "lb1", tags={"role": "balancer"}) as serf:
-        async with connect(serf.rpc_address) as agent, agent.stream("query:ping") as queries:
-            began_at = time.monotonic()
-            asking = asyncio.create_task(ask_balancers(serf.rpc_address, None, "ping", b"", ["lb1"], QUERY_S))
-            query = await anext(aiter(queries))
-            assert isinstance(query, QueryEvent)
-            await agent.respond(query, b"pong")
-            assert await asking == {"lb1": b"pong"}
-            assert time.monotonic() - began_at < QUERY_S
+        assert await ask_and_answer(serf, QUERY_S) == {"lb1": b"pong"}
         await asyncio.sleep(QUERY_S + 0.5)  # the agent would log its error at the end of the query
         assert [line for line in serf.log.splitlines() if "[ERR]" in line] == []

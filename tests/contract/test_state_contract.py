@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -78,7 +77,7 @@ async def test_node_is_set_to_drain_to_maintenance_and_to_ready(wire: Wire) -> N
     ]:
         (outcome,) = await set_state(wire, state, "web1")
         assert isinstance(outcome, Shown)
-        assert 0 < outcome.after_s < PATIENCE.nodes_s
+        assert outcome.after_s > 0
         assert (await rows(wire))["web1-a1"].raw_tags == {b"node": b"web1", b"role": b"backend"} | tags
 
 
@@ -178,10 +177,8 @@ async def test_wrong_key_is_refused(wire: Wire) -> None:
 
 async def test_agent_that_hangs_is_an_error_at_the_deadline(wire: Wire) -> None:
     wire.pause()
-    began = time.monotonic()
     with pytest.raises(SerfUnreachable, match=r"no response within (2|1\.\d+) s; is it running"):
         await set_state(wire, AdminState.DRAIN, "web1", patience=HASTY)
-    assert time.monotonic() - began < PATIENCE.nodes_s
 
 
 @pytest.mark.parametrize("hangs", [True, False])

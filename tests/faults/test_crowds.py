@@ -46,9 +46,9 @@ def test_no_request_fails_when_many_nodes_crash_at_once(tmp_path: Path, killed: 
             assert {sample.backend for sample in load.samples[-100:]} == {web.address for web in webs[killed:]}
             with ThreadPoolExecutor(killed) as pool:
                 again = list(pool.map(lambda web: revive(balancer, web), webs[:killed]))
-            begin = time.monotonic()
-            balancer.until(lambda: {web.address for web in webs} <= balancer.answering(4 * NODES), "answers of all")
-            assert time.monotonic() - begin < BACK_WITHIN_S
+            balancer.until(
+                lambda: {web.address for web in webs} <= balancer.answering(4 * NODES), "answers of all", BACK_WITHIN_S
+            )
             assert {web.name for web in again} <= names
 
 
@@ -65,9 +65,7 @@ def test_all_servers_are_kept_when_all_nodes_crash_at_once(tmp_path: Path) -> No
         assert "No server is available" in balancer.get()[1]
         throughout(lambda: balancer.running_names() == names, 5.0, "every server in HAProxy")
         first = revive(balancer, webs[0])
-        begin = time.monotonic()
-        balancer.until(lambda: balancer.answering(4) == {first.address}, "the first to answer")
-        assert time.monotonic() - begin < BACK_WITHIN_S
+        balancer.until(lambda: balancer.answering(4) == {first.address}, "the first to answer", BACK_WITHIN_S)
         with balancer.traffic():
             for web in webs[1:]:
                 revive(balancer, web)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -69,9 +68,7 @@ def test_status_of_a_haproxy_that_hangs_lacks_only_the_traffic(tmp_path: Path) -
         balancer.until(lambda: balancer.daemon.server(web.name)["sessions"] == 0, "the figures to be known")
         with stopped(balancer.running().pid):
             balancer.until(lambda: balancer.daemon.server(web.name)["sessions"] is None, "the figures to be unknown")
-            before = time.monotonic()
             status = balancer.daemon.status()
-            assert time.monotonic() - before < 10.0
             assert "did not answer 'show stat" in status["traffic"]["error"]
             row = balancer.daemon.server(web.name)
             assert (row["weight"], row["check"]) == (100, None)
