@@ -35,16 +35,25 @@ from rosterd.paths import SETTINGS_FILE
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report
 from rosterd.settings import AdminSettings, PolicySettings, ServiceSettings
+from tests.support import forked_rosterd
 from tests.support.answers import members_answer
 from tests.support.command_line import command_names
 from tests.support.insight import answering
 from tests.support.members import record, table_of
+from tests.support.polling import WITHIN_S
 from tests.support.reports import EARLY, each_status
 from tests.support.shipped import SHIPPED_SOURCE, server_lines
 
 TREE = Path(__file__).parents[2]
 NODES = ServiceSettings(name="nodes")
 PROGRAM = str(Path(sys.executable).with_name("rosterd"))
+
+
+@dataclass(frozen=True)
+class Ended:
+    exit_code: int
+    stdout: str
+    stderr: str
 
 
 @dataclass(frozen=True)
@@ -81,9 +90,13 @@ class Node:
             encoding="utf-8",
         )
 
-    def runs(self, command: str, *arguments: str, piped: str | None = None) -> Result:
-        """Run a command with these settings."""
-        return CliRunner().invoke(app, [command, "--settings", str(self.settings), *arguments], input=piped)
+    def runs(self, command: str, *arguments: str, piped: str | None = None) -> Result | Ended:
+        """Run a command with these settings. One that renders is cheaper in a fork, and any other in this process."""
+        words = [command, "--settings", str(self.settings), *arguments]
+        if command in {"check", "render", "plan"}:
+            done = forked_rosterd.run(words, os.environ, piped or "", WITHIN_S)
+            return Ended(done.returncode, done.stdout, done.stderr)
+        return CliRunner().invoke(app, words, input=piped)
 
 
 @pytest.fixture
@@ -101,9 +114,9 @@ def printed(report: Report) -> str:
     return json.dumps(members_answer(report))
 
 
-def fails(result: Result, code: int, *words: str) -> None:
+def fails(result: Result | Ended, code: int, *words: str) -> None:
     """Check the exit code, and that standard error has only lines of rosterd, with these words."""
-    assert result.exit_code == code, result.output
+    assert result.exit_code == code, result.stderr
     assert result.stdout == ""
     assert result.stderr.endswith("\n")
     assert all(line.startswith("rosterd: ") for line in result.stderr.splitlines())

@@ -94,10 +94,9 @@ def test_replay_accepts_a_recording_that_powershell_saved():
     assert rosterd("replay -", piped) == (0, "10 decisions made again, no differences\n", "")
 
 
-def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path, monkeypatch):
+def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path):
     """Also through a change of servers, a rejected edit, and a start from the last good copy."""
     added = b"    # f\xfcr M\xfcller\n    http-response set-header x-city K\xf6ln\n"
-    monkeypatch.chdir(TREE)  # the daemon is forked from a module of the tests
     (tmp_path / "b").mkdir()
     with Balancer(tmp_path / "b", {"reload": {"min_interval_s": 0.1}}) as balancer:
         source = balancer.template.read_bytes().replace(b"frontend traffic\n", b"frontend traffic\n" + added)

@@ -184,14 +184,12 @@ async def test_failed_reload_restores_the_last_good_text(
 async def test_reload_that_ends_haproxy_fails_at_once(
     haproxy: HAProxyProcess, file: ConfigFile, installer: Installer
 ) -> None:
-    """Up to 3.0 the master ends with its new worker. The last good text is restored long before the deadline."""
+    """Up to 3.0 the master ends with its new worker. At the deadline, the error would be `ReloadUnproven`."""
     survives = haproxy.version > (3, 0)
     good = haproxy.text("second", f"{PAGE} second")
     await installer.reload(good, 99)
-    started = time.monotonic()
     with pytest.raises(ReloadFailed) as failed:
         await installer.reload(deadly(haproxy), 99)
-    assert time.monotonic() - started < WITHIN_S / 2
     assert "Cannot chroot(/non existent)" in str(failed.value)
     assert file.read() == file.read_good() == good
     assert isinstance(failed.value, StartRefused if survives else ProxyDied)
@@ -300,7 +298,7 @@ async def test_port_in_use_is_found_before_the_reload(
     good = haproxy.text("second", f"{PAGE} second")
     await installer.reload(good, 99)
     before = await applier_master(haproxy).processes()
-    with taken_port() as (address, port), pytest.raises(ConfigRefused, match=rf"haproxy.cfg:16.*{port} is taken"):
+    with taken_port() as (address, port), pytest.raises(ConfigRefused, match=rf"haproxy.cfg:17.*{port} is taken"):
         await installer.reload(haproxy.text("third", f"{PAGE} third", "frontend more", f"bind {address}:{port}"), 99)
     assert await applier_master(haproxy).processes() == before
     assert file.read() == good
@@ -463,10 +461,8 @@ def has_ended(pid_file: Path) -> bool:
 async def test_check_that_hangs_is_killed_with_its_children(tmp_path: Path) -> None:
     """The deadline holds although a child of the program keeps its output open."""
     hanging = script(tmp_path / "hanging", f"sleep 600 & echo $! > {tmp_path}/child; wait")
-    started = time.monotonic()
     with pytest.raises(ProxyBinaryError, match=r"did not end within 0\.5 s and was killed"):
-        await check(hanging, tmp_path / "haproxy.cfg", deadline_s=0.5)
-    assert time.monotonic() - started < WITHIN_S
+        await asyncio.wait_for(check(hanging, tmp_path / "haproxy.cfg", deadline_s=0.5), WITHIN_S)
     await until(lambda: has_ended(tmp_path / "child"))
 
 

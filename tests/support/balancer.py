@@ -230,9 +230,10 @@ class Daemon:
 
     def events(self, event: str, since: int = 0, **fields: object) -> list[Json]:
         """Return the log lines of this event with these fields, after a mark."""
+        candidates = [line for line in self.log.splitlines()[since:] if event in line]
         return [
             line
-            for line in _parsed(self.log.splitlines()[since:])
+            for line in _parsed(candidates)
             if line["event"] == event and all(line.get(key) == fields[key] for key in fields)
         ]
 

@@ -6,7 +6,7 @@ servers of the tests start in the same way.
 
 Two more things save processor time:
 
-- The process that renders templates, which rosterd starts before all else, is a fork too, and imports nothing.
+- Each process that renders templates is a fork too. It imports nothing, and has the shipped template in `jinja_cache`.
 - A program that ends with an exit code does not free its objects one by one: each page of memory that it shares with
   the forking process would be copied for that.
 
@@ -28,6 +28,7 @@ import subprocess
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -39,6 +40,7 @@ from typing import Any, Final, NoReturn
 RENDERER: Final = "renderer"
 """The name of a process that renders and is a fork; its command line is that of the process that forks."""
 
+_TREE = Path(__file__).parents[2]
 _MAX_REQUEST_BYTES = 1 << 20
 _POLL_S = 0.01
 _PR_SET_CHILD_SUBREAPER = 36
@@ -125,7 +127,7 @@ def _forker() -> socket.socket:
     here, there = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with there:
         command = [sys.executable, "-m", "tests.support.forked_rosterd", str(there.fileno())]
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=[there.fileno()])
+        process = subprocess.Popen(command, cwd=_TREE, stdin=subprocess.DEVNULL, pass_fds=[there.fileno()])
     atexit.register(process.wait)
     atexit.register(here.close)
     return here
@@ -201,33 +203,30 @@ class _ShortEnd:
             os._exit(self._code)
 
 
-def _fork_the_first_renderer() -> None:
-    """Make the first program that this process starts a fork of it, if it is the process that renders templates.
+class _PopenThatForksRenderers(subprocess.Popen):
+    """A process that renders is a fork of this one; it takes no lock that another thread could hold."""
 
-    Until then this process has no other thread. Later programs start as usual.
-    """
-    popen = subprocess.Popen
-
-    def start_first(command: Sequence[str], **options: Any) -> object:
-        subprocess.Popen = popen  # type: ignore[misc]
-        if command[-1] != render_process.__name__:
-            return popen(command, **options)
-        if pid := os.fork():
-            return ForkedProcess(pid)
-        _render(options["stdin"], options["env"])
-
-    subprocess.Popen = start_first  # type: ignore[assignment, misc]
+    def __new__(cls, args: Sequence[str], *_: object, **options: Any) -> Any:
+        if args[-1] != render_process.__name__:
+            return super().__new__(cls)
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # of a fork beside threads
+            pid = os.fork()
+        if pid == 0:
+            _render(options["stdin"], options["env"])
+        return ForkedProcess(pid)
 
 
 def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
     """Run as the process that renders, with no open file of the parent except this socket."""
     code = 1
     try:
+        gc.freeze()  # no object of the parent may close a descriptor here
         os.dup2(stdin, 0)
+        os.closerange(3, os.sysconf("SC_OPEN_MAX"))
         nothing = os.open(os.devnull, os.O_RDWR)
         for number in (1, 2):
             os.dup2(nothing, number)
-        os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+        os.close(nothing)
         os.environ.clear()
         os.environ.update(environ)
         Path("/proc/self/comm").write_text(RENDERER, encoding="ascii")
@@ -240,14 +239,21 @@ def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
 if __name__ == "__main__":
     _end = _ShortEnd()
 
-    import rosterd.cli
-    import rosterd.daemon.admin_interface  # noqa: F401  its libraries take most of the time
-    from rosterd.config import render_process
+    gc.disable()
 
-    gc.collect()
+    import rosterd.cli.dry_run
+    import rosterd.daemon.admin_interface  # noqa: F401  its libraries take most of the time
+    from rosterd.config import render_process, server_loops
+    from rosterd.config.template import Template
+    from tests.support import jinja_cache
+    from tests.support.shipped import SHIPPED_SOURCE
+
+    jinja_cache.install()
+    server_loops.prepared(Template("for the cache", SHIPPED_SOURCE))
     gc.freeze()
+    gc.enable()
     with socket.socket(fileno=int(sys.argv[1])) as _channel:
         _module = _fork_at_request(_channel)
     if _module == "rosterd":
-        _fork_the_first_renderer()
+        subprocess.Popen = _PopenThatForksRenderers
     _end.run(_module)

@@ -83,6 +83,7 @@ class HAProxyProcess:
             f"    description rosterd:{structure}\n"
             f"    stats socket {self.runtime_socket} mode 660 level admin expose-fd listeners\n"
             "    hard-stop-after 5s\n"
+            "    httpclient.ssl.verify none\n"  # or each start and check reads all authorities of the system
             "defaults\n"
             "    mode http\n"
             "    timeout connect 1s\n"

@@ -25,7 +25,10 @@ def logged_events(folder: Path) -> Iterator[Logged]:
     A level that is taken without being called (`write = log.info`) is found too, as one without a name.
     """
     for path in sorted(folder.rglob("*.py")):
-        tree = ast.parse(path.read_text(encoding="utf-8"))
+        source = path.read_text(encoding="utf-8")
+        if "log." not in source:
+            continue
+        tree = ast.parse(source)
         called = {id(node.func): node for node in ast.walk(tree) if isinstance(node, ast.Call)}
         for node in ast.walk(tree):
             if isinstance(node, ast.Attribute) and node.attr in _LEVELS and _is_logger(node.value):

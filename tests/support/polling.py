@@ -27,11 +27,18 @@ def until(
         TimeoutError: the condition did not hold within this time.
     """
     give_up_at = time.monotonic() + within
-    while not (found := condition()):
+    while True:
+        cpu_before_s = time.thread_time()
+        if found := condition():
+            return found
         if time.monotonic() > give_up_at:
             raise TimeoutError(f"waited {within:g} s for {what}\n{details()}".rstrip())
-        time.sleep(every_s)
-    return found
+        time.sleep(max(every_s, _rest_s(time.thread_time() - cpu_before_s)))
+
+
+def _rest_s(cpu_s: float) -> float:
+    """A costly condition is polled less often, or it would take the CPU from the programs that it waits for."""
+    return min(30 * cpu_s, 0.1)
 
 
 def throughout(condition: Callable[[], bool], seconds: float, what: str) -> None:

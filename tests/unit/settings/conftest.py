@@ -15,6 +15,7 @@ def write(tmp_path: Path) -> Write:
 
     def write(text: str) -> Path:
         path = tmp_path / "rosterd.toml"
+        path.unlink(missing_ok=True)  # ext4 writes a file to the disk at once if it is overwritten
         path.write_text(text, encoding="utf-8")
         return path
 
