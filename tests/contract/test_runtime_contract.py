@@ -437,7 +437,8 @@ async def test_long_batch_has_a_reply_for_each_command(haproxy: Subject, web: We
     """HAProxy up to 3.0 resets the connection if a client closes its half before HAProxy has read everything."""
     assert await results_of(haproxy, AddServer("nodes", server_at(web.address, web.port), CHECK)) == [Done()]
     weights = [SetWeight("nodes", "web", number % 200) for number in range(4_000)]
-    for _ in range(20):
+    attempts = 20 if isinstance(haproxy, HAProxyProcess) else 1  # the reset is a race, which no fake has
+    for _ in range(attempts):
         assert set(await results_of(haproxy, *weights)) == {Done()}
 
 

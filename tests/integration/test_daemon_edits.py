@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.balancer import Balancer, Json, replace, throughout
+from tests.support.shipped import OUTLINE, SHIPPED_SOURCE
 
 GOOD_LINE = "    http-response set-header x-edited yes\n"
 AFTER = "frontend traffic\n"
@@ -19,6 +20,7 @@ AFTER = "frontend traffic\n"
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
     """A running balancer with one web node."""
     with Balancer(tmp_path_factory.mktemp("b"), {"reload": {"min_interval_s": 0.1}}) as made:
+        made.edit_template(OUTLINE)
         made.start()
         made.wait_served(made.add_web())
         yield made
@@ -285,7 +287,8 @@ def test_template_that_can_never_work_is_rejected_by_check_and_daemon_alike(
     balancer: Balancer, old: str, new: str, words: str
 ) -> None:
     """HAProxy would accept it, but never have the desired state, and the daemon would reload it without end."""
-    source, before = balancer.template.read_text(), untouched(balancer)
+    source = OUTLINE if old in OUTLINE else SHIPPED_SOURCE
+    before = untouched(balancer)
     assert old in source
     mark = balancer.daemon.mark()
     replace(balancer.template, source.replace(old, new))

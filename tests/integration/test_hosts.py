@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.support.balancer import PROGRAM, Balancer
+from tests.support import forked_rosterd
+from tests.support.balancer import Balancer
 
 DEEP = "*.a.b.c.example.org"
 
@@ -99,9 +99,9 @@ def test_plan_names_the_changes_of_the_map(balancer: Balancer, tmp_path: Path) -
     before = balancer.daemon.settings_file.read_text(encoding="utf-8")
     edited = tmp_path / "edited.toml"
     edited.write_text(before.replace('"shop.example.org"', '"new.example.org"'), encoding="utf-8")
-    command = [*PROGRAM, "plan", "--json", "--settings", str(edited)]
+    command = ["plan", "--json", "--settings", str(edited)]
     environ = {**os.environ, **balancer.daemon.environ}
-    planned = json.loads(subprocess.run(command, env=environ, capture_output=True, timeout=60, check=False).stdout)
+    planned = json.loads(forked_rosterd.run(command, environ, "", 60).stdout)
     path = f"{balancer.haproxy.config}.hosts"
     assert planned["commands"] == [
         f"set map {path} shop:CHECK new.example.org",

@@ -12,11 +12,12 @@ import pytest
 from rosterd.api.members import records_of
 from rosterd.errors import MembersFileError, SettingsError
 from rosterd.settings import load
+from tests.support import forked_rosterd
 from tests.support.balancer import Balancer
 from tests.support.documented import TREE
 from tests.support.loopback import free_address
 from tests.support.serf_agent import SerfAgent
-from tests.support.shipped import SHIPPED_SOURCE, server_lines
+from tests.support.shipped import OUTLINE, SHIPPED_SOURCE, server_lines
 
 MEMORY_CAP = 400 * 1024**2
 TEMPLATE = TREE / "haproxy" / "haproxy.cfg.j2"
@@ -34,10 +35,15 @@ def folder(tmp_path, monkeypatch):
 
 
 def rosterd(arguments, piped=b"", **environ):
+    done = forked_rosterd.run(arguments.split(), os.environ | {"ROSTERD_SETTINGS": "s.toml"} | environ, piped, 120)
+    return done.returncode, done.stdout, done.stderr
+
+
+def under_memory_cap(arguments, piped=b""):
     done = subprocess.run(
         ["prlimit", f"--data={MEMORY_CAP}", sys.executable, "-m", "rosterd", *arguments.split()],
         input=piped,
-        env=os.environ | {"ROSTERD_SETTINGS": "s.toml"} | environ,
+        env=os.environ | {"ROSTERD_SETTINGS": "s.toml"},
         capture_output=True,
         timeout=120,
         check=False,
@@ -99,7 +105,7 @@ def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path):
     added = b"    # f\xfcr M\xfcller\n    http-response set-header x-city K\xf6ln\n"
     (tmp_path / "b").mkdir()
     with Balancer(tmp_path / "b", {"reload": {"min_interval_s": 0.1}}) as balancer:
-        source = balancer.template.read_bytes().replace(b"frontend traffic\n", b"frontend traffic\n" + added)
+        source = OUTLINE.encode().replace(b"frontend traffic\n", b"frontend traffic\n" + added)
         balancer.template.write_bytes(source)
         balancer.start()
         balancer.wait_served(balancer.add_web())
@@ -132,12 +138,12 @@ def test_spaces_after_a_tag_are_named_as_the_cause_of_broken_rules():
     ],
 )
 def test_huge_input_is_refused_under_a_memory_cap(arguments, code, words):
-    found, _, errors = rosterd(arguments)
+    found, _, errors = under_memory_cap(arguments)
     assert (found, len(errors.splitlines()), words in errors) == (code, 1, True), errors
 
 
 def test_small_file_that_would_fill_the_memory_when_parsed_is_refused():
-    code, _, errors = rosterd("render --members -", f"[{'[],' * 10_000_000}0]".encode())
+    code, _, errors = under_memory_cap("render --members -", f"[{'[],' * 10_000_000}0]".encode())
     assert (code, "more than 4,000,000 keys and values" in errors) == (8, True), errors
 
 

@@ -8,7 +8,7 @@ import ssl
 import threading
 import time
 from collections import Counter
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -73,7 +73,8 @@ class _Site(BaseHTTPRequestHandler):
             self.send_header("Transfer-Encoding", "chunked")
             self.end_headers()
             self.wfile.write(b"9\r\ndata: 1\n\n\r\n")
-            self.rfile.read(1)  # until the client has left
+            with suppress(ConnectionResetError):
+                self.rfile.read(1)  # until the client has left
         elif "X-Go-To" in self.headers:
             self.send_header("Location", self.headers["X-Go-To"])
             self.send_header("Content-Length", "0")

@@ -1,6 +1,6 @@
 """Starts `rosterd` as a fork of a process that has imported it: a start costs a tenth of the processor time.
 
-The whole program runs, in a process of its own, with the given arguments, environment and files. Only the imports are
+The whole program runs, in a process of its own, with the given arguments, environment and files. The imports are
 done before. A test of the start itself, or of a program that starts rosterd, runs the command instead. The small
 servers of the tests start in the same way.
 
@@ -101,14 +101,16 @@ def start(
             _adopt_orphans(0)
 
 
-def run(arguments: Sequence[str], environ: Mapping[str, str], stdin: str, within_s: float) -> CompletedProcess[str]:
+def run(
+    arguments: Sequence[str], environ: Mapping[str, str], stdin: str | bytes, within_s: float
+) -> CompletedProcess[str]:
     """Run `rosterd` to its end, as `subprocess.run` does with `capture_output`.
 
     Raises:
         subprocess.TimeoutExpired: the process did not end in time, and was killed.
     """
-    with TemporaryFile("w+") as given, TemporaryFile("w+") as output, TemporaryFile("w+") as errors:
-        given.write(stdin)
+    with TemporaryFile() as given, TemporaryFile("w+") as output, TemporaryFile("w+") as errors:
+        given.write(stdin.encode() if isinstance(stdin, str) else stdin)
         given.seek(0)
         process = start(arguments, environ, (given.fileno(), output.fileno(), errors.fileno()))
         try:
@@ -244,12 +246,14 @@ if __name__ == "__main__":
     import rosterd.cli.dry_run
     import rosterd.daemon.admin_interface  # noqa: F401  its libraries take most of the time
     from rosterd.config import render_process, server_loops
+    from rosterd.config.files import with_current_shipped
     from rosterd.config.template import Template
     from tests.support import jinja_cache
-    from tests.support.shipped import SHIPPED_SOURCE
+    from tests.support.shipped import OUTLINE, SHIPPED_SOURCE
 
     jinja_cache.install()
-    server_loops.prepared(Template("for the cache", SHIPPED_SOURCE))
+    for _source in SHIPPED_SOURCE, OUTLINE:
+        server_loops.prepared(with_current_shipped(Template("for the cache", _source)))
     gc.freeze()
     gc.enable()
     with socket.socket(fileno=int(sys.argv[1])) as _channel:

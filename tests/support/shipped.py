@@ -14,6 +14,9 @@ def _inlined(name):
 
 SHIPPED_SOURCE = _inlined(SHIPPED)
 
+OUTLINE = _SOURCES[SHIPPED]
+"""The main file, which includes the fragments. An edit of it is cheaper: the fragments stay in `jinja_cache`."""
+
 
 def server_lines(configuration: str) -> list[str]:
     """Return the server lines of a configuration, without those of the template's own backends."""
