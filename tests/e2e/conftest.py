@@ -33,6 +33,14 @@ ENGINE_START_S = 300.0
 ENGINE_STOP_S = 300.0
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Give each lab to one worker. Tests without a lab share the machine's ports, so all go to the same worker."""
+    for item in items:
+        group = item.path.stem if "shared_lab" in item.fixturenames else "machine"
+        item.add_marker(pytest.mark.xdist_group(group))
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
     """Start the engine in pytest's main process, which outlives all workers."""
@@ -91,7 +99,7 @@ def lab(shared_lab: Lab) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def shared_web(shared_lab: Lab) -> Host:
-    """The file's host `web` after the README's first step, with the newest Docker."""
+    """The file's host `web` after `rosterd-host init`, with the newest Docker."""
     host = add_host(shared_lab, "web", newest=True)
     host.run("./rosterd-host init")
     return host

@@ -18,6 +18,7 @@ from tests.support.island import SharedNetwork
 from tests.support.polling import until
 
 WITHIN_S = 120.0
+COMMAND_S = 270.0  # longer than the longest watch of a deploy
 
 # An engine drops forwarded packets by default only if it has turned forwarding on itself, as on a usual host.
 # /run is private, so that the engine has its usual sockets, and /etc/docker, since older engines keep their id there.
@@ -179,9 +180,19 @@ class Host:
 
 def attempt(*command: str, environ: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
     """Run a command to its end."""
-    return subprocess.run(
-        command, env=environ, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=WITHIN_S, check=False
-    )
+    try:
+        return subprocess.run(
+            command,
+            env=environ,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        error.add_note((error.stderr or b"").decode(errors="replace"))
+        raise
 
 
 def run(*command: str) -> str:

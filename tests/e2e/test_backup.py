@@ -2,26 +2,16 @@
 
 from __future__ import annotations
 
-import json
-import os
 import shutil
-import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
 from compose.local.node import HOME
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab, open_lab
+from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
+from tests.e2e.lab import Lab, needs_lab
 from tests.e2e.quick_start import COMPOSE_FILE, build_app, documented_with
-from tests.support.certificate import Certificate
-from tests.support.polling import until
 
-pytestmark = [needs_lab, pytest.mark.skipif(not shutil.which("pebble"), reason="needs pebble")]
+pytestmark = [needs_lab, needs_pebble]
 
-SITE = "shop.example.org"
 RELEASE = "d485f113"  # 0.3.0
 
 # The release's code on today's packages: building its images would take minutes.
@@ -43,41 +33,6 @@ docker build --quiet --build-arg IMAGE=new-registrar --build-arg RUN_AS=root --t
 """
 
 
-@pytest.fixture
-def lab(images: None) -> Iterator[Lab]:  # noqa: ARG001  its hosts get them
-    with open_lab() as opened:
-        yield opened
-
-
-@contextmanager
-def certificate_authority(lab: Lab, folder: Path) -> Iterator[str]:
-    """Run pebble on the stranger, and yield the settings for it. Its own certificate is ca.crt in the folder."""
-    own = Certificate.make(folder, "ca", lab.stranger.address)
-    options = {"listenAddress": ":14000", "certificate": str(own.certificate), "privateKey": str(own.key)}
-    (folder / "pebble.json").write_text(json.dumps({"pebble": options}))
-    environ = os.environ | {"PEBBLE_VA_ALWAYS_VALID": "1", "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0"}
-    command = (*lab.stranger.inside, "pebble", f"-config={folder}/pebble.json")
-    with subprocess.Popen(command, env=environ, stdout=subprocess.DEVNULL) as pebble:
-        try:
-            directory = f"https://{lab.stranger.address}:14000/dir"
-            yield f'[acme]\nenabled = true\ndirectory = "{directory}"\nca_file = "/etc/rosterd/local/ca.crt"\n'
-        finally:
-            pebble.kill()
-
-
-def until_served(lab: Lab, host: Host) -> str:
-    """Wait for the application's response over HTTPS with a certificate of the CA, and return its serial number."""
-    curl = f"curl -fsk -m 5 --noproxy '*' --resolve {SITE}:443:{host.address} -w '%{{certs}}' https://{SITE}/ || true"
-
-    def serial_number() -> str:
-        response = lab.stranger.run(curl)
-        if not response.startswith("1 ") or "Pebble" not in response:
-            return ""
-        return next(line for line in response.splitlines() if line.startswith("Serial Number"))
-
-    return until(serial_number, f"HTTPS on {host.name}", every_s=0.5)
-
-
 def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab, tmp_path: Path) -> None:
     back_up = documented_with("docs/backup.md", "docker compose exec")
     restore = documented_with("docs/backup.md", "docker compose run")
@@ -93,7 +48,7 @@ def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab,
         (project / "rosterd" / "rosterd.toml").write_text(settings)
         shutil.copy(tmp_path / "ca.crt", project / "rosterd")
         old.run("cd shop; docker compose up -d")
-        certificate = until_served(lab, old)
+        certificate = until_certified(lab, old)
     old.run(f"cd shop; {back_up}")
     assert (project / "rosterd.tar.gz").stat().st_mode & 0o077 == 0
 
@@ -102,7 +57,7 @@ def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab,
     old.run("docker tag new-balancer rosterd-balancer; docker tag new-registrar rosterd-registrar")
     old.run(f"cd shop; {upgrade}")
     assert old.docker("ps", "--filter=ancestor=new-balancer", "--format={{.Image}}") == "rosterd-balancer\n"
-    assert until_served(lab, old) == certificate
+    assert until_certified(lab, old) == certificate
     assert old.run(started) == app_started_at
 
     files = "docker exec -w /var/lib shop-balancer-1 find cluster rosterd/acme -printf '%p %u %m\\n' | sort"
@@ -112,5 +67,5 @@ def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab,
     new = lab.add("new", {"rosterd-balancer": "rosterd-balancer", "rosterd-registrar": "rosterd-registrar", **app})
     shutil.copytree(project, new.home / "shop")
     new.run(f"cd shop; {restore}")
-    assert until_served(lab, new) == certificate
+    assert until_certified(lab, new) == certificate
     assert (new.run(files), new.run(key)) == before

@@ -7,12 +7,16 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from compose.containers.cluster import HOST, ContainerCluster
 from compose.containers.engine import owned_by
 from compose.traffic.client import NoAnswerError, get
 from compose.waiting import ask_until
 from tests.e2e.visits import UP_WITHIN_S, until_served
 from tools.markdown import Page
+
+pytestmark = pytest.mark.release
 
 PAGE = Page(Path(__file__).resolve().parents[2] / "docs" / "containers.md")
 DOCUMENTED_PROJECT = "compose"

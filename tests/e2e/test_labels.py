@@ -2,137 +2,130 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-import re
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from compose.containers.engine import Engine
-from compose.waiting import ask_until
-from tests.e2e.quick_start import WITHIN_S, QuickStart, build, build_app, failed, request
+from tests.e2e.hosts import Host
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.quick_start import failed
+from tests.e2e.readme import PYTHON, add_host, containers, write_project
+from tests.support.polling import until
 
+pytestmark = needs_lab
+
+APPS = {
+    "app": {
+        "image": "my-app",
+        "expose": ["53/udp"],
+        "labels": ["rosterd.hosts=shop", "rosterd.prot=1"],
+        "healthcheck": {"test": ["CMD", *PYTHON, "open('/well')"], "interval": "1s", "retries": 1},
+    },
+    "hidden": {"image": "my-app", "labels": ["rosterd.hosts=shop", "rosterd.enable=false"]},
+}
 DECLARED = [{"hosts": ["shop"], "wait_for_server_s": 30}]
 CLUSTER = {"default": {"aliases": ["cluster"]}}
-PYTHON = ("/usr/bin/python3.13", "-S", "-c")
-PROJECT = {
-    "services": {
-        "app": {
-            "image": "${IMAGE}",
-            "labels": ["rosterd.hosts=shop", "rosterd.prot=1"],
-            "healthcheck": {"test": ["CMD", *PYTHON, "open('/well')"], "interval": "1s", "retries": 1},
-        },
-        "hidden": {"image": "${IMAGE}", "labels": ["rosterd.hosts=shop", "rosterd.enable=false"]},
-        "refused": {"image": "${IMAGE}", "labels": ["rosterd.hosts=bank"]},
-        "elsewhere": {"image": "${IMAGE}", "labels": ["rosterd.hosts=shop"], "networks": ["another"]},
-        "balancer": {
-            "image": "rosterd-balancer",
-            "ports": ["${HTTP_PORT}:80"],
-            "environment": {"ROSTERD_SERVICES": "[]", "ROSTERD_DECLARED": json.dumps(DECLARED)},
-            "volumes": ["keys:/var/lib/cluster"],
-            "networks": CLUSTER | {"another": {}},  # the default route leads to the first by name
-        },
-        "registrar": {
-            "image": "rosterd-registrar",
-            "volumes": ["keys:/var/lib/cluster:ro", "/var/run/docker.sock:/var/run/docker.sock"],
-            "networks": CLUSTER,
-        },
+SIDECARS = {
+    "refused": {"image": "my-app", "labels": ["rosterd.hosts=bank"]},
+    "elsewhere": {"image": "my-app", "labels": ["rosterd.hosts=shop"], "networks": ["another"]},
+    "balancer": {
+        "image": "rosterd-balancer",
+        "container_name": "rosterd-balancer",
+        "ports": ["80:80"],
+        "environment": {"ROSTERD_SERVICES": "[]", "ROSTERD_DECLARED": json.dumps(DECLARED)},
+        "volumes": ["keys:/var/lib/cluster"],
+        "networks": CLUSTER | {"another": {}},  # the default route leads to the first by name
     },
-    "networks": {"another": {}},
-    "volumes": {"keys": {}},
+    "registrar": {
+        "image": "rosterd-registrar",
+        "container_name": "rosterd-registrar",
+        "volumes": ["keys:/var/lib/cluster:ro", "/var/run/docker.sock:/var/run/docker.sock"],
+        "networks": CLUSTER,
+    },
 }
+ROSTERD = "docker exec rosterd-balancer rosterd"
 
 
-@pytest.fixture
-def shop(images: None, tmp_path: Path) -> Iterator[QuickStart]:  # noqa: ARG001  containers are made of images
-    image = build("rosterd-test-exposing", "-", dockerfile=f"FROM {build_app('no-shell')}:1\nEXPOSE 8000 53/udp\n")
-    (tmp_path / "project.json").write_text(json.dumps(PROJECT))
-    made = QuickStart(tmp_path, image, Engine.find("rosterd").compose_command, tmp_path / "project.json")
-    yield made
-    made.remove_all()
+def reported(host: Host, event: str, container: str) -> str:
+    """Wait for a line of the registrar's log, and return its reason."""
+
+    def reasons() -> list[str]:
+        lines = map(json.loads, host.docker("logs", "rosterd-registrar").splitlines())
+        return [line["reason"] for line in lines if (line["event"], line.get("container")) == (event, container)]
+
+    return until(reasons, f"{event} for {container}", every_s=0.3)[0]
 
 
-async def until(condition, what: str) -> None:
-    async def holds() -> bool:
-        await asyncio.sleep(0.3)
-        return bool(await condition())
-
-    await ask_until(holds, WITHIN_S, what)
-
-
-async def reported(shop: QuickStart, event: str, container: str) -> dict[str, str]:
-    """Wait for a line of the registrar's log, and return it."""
-    (registrar,), found = await shop.containers("registrar"), []
-
-    async def look() -> list[dict[str, str]]:
-        lines = map(json.loads, (await shop.run("docker", "logs", registrar)).splitlines())
-        found.extend(line for line in lines if (line["event"], line.get("container")) == (event, container))
-        return found
-
-    await until(look, f"{event} for {container}")
-    return found[0]
-
-
-async def set_health(shop: QuickStart, container: str, *, is_well: bool) -> None:
+def set_health(host: Host, container: str, *, is_well: bool) -> None:
     code = "open('/well', 'w')" if is_well else "import os; os.remove('/well')"
-    await shop.run("docker", "exec", container, *PYTHON, code)
+    host.docker("exec", container, *PYTHON, code)
 
 
-async def until_answering(shop: QuickStart, *containers: str) -> None:
-    names = set((await shop.run("docker", "inspect", "--format={{.Config.Hostname}}", *containers)).split())
+def until_answering(lab: Lab, host: Host, *names: str) -> None:
+    bodies = set(host.docker("inspect", "--format=1 {{.Config.Hostname}}", *names).splitlines())
 
-    async def answer() -> bool:
-        responses = await asyncio.gather(*(request(shop.ports.http) for _ in range(6)))
-        return {response.body.split()[-1] for response in responses} == names
+    def answer() -> bool:
+        return {lab.stranger.get(host.address).body for _ in range(6)} == bodies
 
-    await until(answer, f"only {containers} to answer")
+    until(answer, f"only {names} to answer", every_s=0.3)
 
 
-async def test_one_label_and_a_healthcheck(shop: QuickStart) -> None:
-    await shop.up(2)
-    (first, second), (balancer,) = await shop.containers("app"), await shop.containers("balancer")
-    rosterd = ("docker", "exec", balancer, "rosterd")
-    one_off = (await shop.compose("run", "-d", "--no-deps", "app")).split()[-1]
+def start_one_healthy_and_one_unhealthy(lab: Lab, host: Host) -> tuple[str, str]:
+    host.run("cd shop; docker compose up -d --scale app=2")
+    first, second = containers(host, "shop")
+    one_off = host.run("cd shop; docker compose run -d --no-deps app").split()[-1]
     for container in (one_off, first):
-        await set_health(shop, container, is_well=True)
+        set_health(host, container, is_well=True)
 
     # The second one answers HAProxy's check, and has never passed Docker's.
-    await until_answering(shop, first)
-    await reported(shop, "container.unhealthy", second)
-    assert [agent for agent in shop.agents() if not re.search(f"registrar|refused|{first}", agent)] == []
-    assert "rosterd.port" in (await reported(shop, "label.misspelt", first))["reason"]
-    (elsewhere,) = await shop.containers("elsewhere")
-    assert f"{shop.project}_default" in (await reported(shop, "container.elsewhere", elsewhere))["reason"]
-    (agent,) = (agent for agent in shop.agents() if first in agent)
-    assert json.loads(await shop.run("docker", "inspect", "--format={{json .Mounts}}", agent)) == []
+    until_answering(lab, host, first)
+    reported(host, "container.unhealthy", second)
+    assert "rosterd.port" in reported(host, "label.misspelt", first)
+    return first, second
 
-    async def is_tagged(container: str) -> bool:
-        return "registrar.health" in (await shop.attempt(*rosterd, "explain", container)).stdout
 
-    async def is_not_tagged(container: str) -> bool:
-        return not await is_tagged(container)
+def change_health_under_load(lab: Lab, host: Host, first: str, second: str) -> None:
+    def explained(container: str) -> str:
+        return host.attempt(f"{ROSTERD} explain {container}").stdout
 
-    async with shop.traffic(rate=10) as responses:
-        await set_health(shop, second, is_well=True)
-        await until_answering(shop, first, second)
-        await set_health(shop, first, is_well=False)
-        await until_answering(shop, second)
-        assert (await shop.attempt(*rosterd, "ready", "--wait", "1", first)).returncode != 0
+    with lab.stranger.traffic(host.address, rate=10, methods=("GET", "POST")) as responses:
+        set_health(host, second, is_well=True)
+        until_answering(lab, host, first, second)
+        set_health(host, first, is_well=False)
+        until_answering(lab, host, second)
+        assert host.attempt(f"{ROSTERD} ready --wait 1 {first}").returncode != 0
 
-        await shop.run(*rosterd, "drain", first)
-        await set_health(shop, first, is_well=True)
-        await until(lambda: is_not_tagged(first), "the first container to be healthy")
-        assert "state=drain" in (await shop.attempt(*rosterd, "explain", first)).stdout
+        host.run(f"{ROSTERD} drain {first}")
+        set_health(host, first, is_well=True)
+        until(lambda: "registrar.health" not in explained(first), "the first container to be healthy", every_s=0.3)
+        assert "state=drain" in explained(first)
 
         # With no other server, an unhealthy one is better than none.
-        await set_health(shop, second, is_well=False)
-        await until(lambda: is_tagged(second), "the second container to be unhealthy")
-        await shop.run(*rosterd, "ready", first)
-        await until_answering(shop, first)
+        set_health(host, second, is_well=False)
+        until(lambda: "registrar.health" in explained(second), "the second container to be unhealthy", every_s=0.3)
+        host.run(f"{ROSTERD} ready {first}")
+        until_answering(lab, host, first)
     assert failed(responses) == []
-    (refused,) = await shop.containers("refused")
-    assert "[[declared]]" in (await reported(shop, "label.unused", refused))["reason"]
-    done = await shop.attempt("docker", "logs", *await shop.containers("registrar"))
-    assert (done.stdout.count("label.unused"), done.stderr) == (1, "")
+
+
+def test_one_label_and_a_healthcheck(lab: Lab, web: Host) -> None:
+    write_project(web, "shop", APPS)
+    first, second = start_one_healthy_and_one_unhealthy(lab, web)
+    change_health_under_load(lab, web, first, second)
+
+
+@pytest.mark.more_sidecars
+def test_one_label_and_a_healthcheck_with_sidecars(lab: Lab) -> None:
+    host = add_host(lab, "sidecars")
+    write_project(host, "shop", APPS | SIDECARS, networks={"another": {}}, volumes={"keys": {}})
+    first, second = start_one_healthy_and_one_unhealthy(lab, host)
+    agents = host.docker("ps", "--all", "--format={{.Names}}", "--filter=label=rosterd-agent").split()
+    (agent,) = (name for name in agents if "registrar" not in name and "refused" not in name)
+    assert first in agent
+    assert json.loads(host.docker("inspect", "--format={{json .Mounts}}", agent)) == []
+    assert "shop_default" in reported(host, "container.elsewhere", "shop-elsewhere-1")
+
+    change_health_under_load(lab, host, first, second)
+    assert "[[declared]]" in reported(host, "label.unused", "shop-refused-1")
+    log = host.attempt("docker logs rosterd-registrar")
+    assert (log.stdout.count("label.unused"), log.stderr) == (1, "")

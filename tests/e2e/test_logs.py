@@ -9,10 +9,14 @@ import re
 from functools import partial
 from typing import Any
 
+import pytest
+
 from compose.containers.cluster import HOST, Container, ContainerCluster
 from compose.traffic.haproxy_view import ask
 from compose.waiting import WaitedInVainError, ask_until
 from tests.e2e.visits import traffic, until_served
+
+pytestmark = pytest.mark.release
 
 OUTAGE_S = 60.0
 ARRIVED_WITHIN_S = 60.0

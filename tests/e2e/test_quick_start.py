@@ -1,299 +1,127 @@
-"""The set-up of docs/compose.md: labels on an image without a shell, the registrar, and deploys."""
+"""The README's steps on one host: an app, more sites, settings, HTTPS and deploys. test_hosts.py adds hosts."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
-import socket
-import time
+import shlex
+import shutil
 from collections.abc import Iterator
-from itertools import dropwhile
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
-from compose.containers.cluster import HOST
-from compose.containers.engine import PROJECT_LABEL, Engine, owned_by
-from compose.waiting import ask_until
-from tests.e2e.quick_start import (
-    COMPOSE_FILE,
-    RELEASED_FILE,
-    WITHIN_S,
-    QuickStart,
-    build_app,
-    documented,
-    failed,
-    request,
-)
+from compose.local.node import HOME
+from tests.compat.releases import FIFTH
+from tests.e2e.hosts import Host
+from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.quick_start import failed
+from tests.e2e.readme import containers, rosterd, until_served, write_project
+from tests.support.polling import until
 
-OF_A_BUSY_MACHINE = re.compile(r'"loop\.lagged"|"memberlist: ')
+pytestmark = needs_lab
 
-
-@pytest.fixture(scope="module")
-def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of them
-    return build_app("no-shell")
+READS_AND_WRITES = ("GET", "GET", "POST")
 
 
 @pytest.fixture
-def shop(request: pytest.FixtureRequest, image: str, tmp_path: Path) -> Iterator[QuickStart]:
-    file = getattr(request, "param", COMPOSE_FILE)
-    made = QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command, file)
-    yield made
-    made.remove_all()
+def settings(web: Host) -> Iterator[Path]:
+    file = web.home / "rosterd" / "rosterd.toml"
+    yield file
+    file.unlink(missing_ok=True)
 
 
-async def until(condition, what: str) -> None:
-    async def holds() -> bool:
-        await asyncio.sleep(0.3)
-        return await condition()
-
-    await ask_until(holds, WITHIN_S, what)
+def app(site: str, *labels: str) -> dict[str, object]:
+    return {"image": "${IMAGE:-my-app}", "labels": [f"rosterd.hosts={site}", *labels]}
 
 
-async def logs(shop: QuickStart, service: str) -> str:
-    done = await shop.attempt("docker", "logs", *await shop.containers(service))
-    return done.stdout + done.stderr
-
-
-@pytest.fixture
-def blog(shop: QuickStart, image: str, tmp_path: Path) -> Iterator[QuickStart]:
-    text = documented("docs/compose.md", "yaml")[0].replace("my-blog", "${IMAGE}").replace("shop_", f"{shop.project}_")
-    (tmp_path / "blog.yaml").write_text(text)
-    made = QuickStart(tmp_path, f"{image}:2", shop.command, tmp_path / "blog.yaml")
-    yield made
-    made.remove_all()
-
-
-async def until_answered(shop: QuickStart, url: str, status: int = 200, body: str = "") -> None:
-    async def is_answered() -> bool:
-        response = await request(shop.ports.http, url=url)
-        return response.status == status and response.body.startswith(body)
-
-    await until(is_answered, f"{status} for {url}")
-
-
-async def test_further_services_and_projects_need_no_new_balancer(
-    shop: QuickStart, blog: QuickStart, image: str
-) -> None:
-    """Then settings are edited, and the balancer is recreated while they have a mistake."""
-    settings = shop.folder / "rosterd" / "rosterd.toml"
-    await shop.compose("up", "-d")
-    await shop.until_served(1, "1")
-    balancer = await shop.compose("ps", "-q", "balancer")
-    async with shop.traffic(rate=20) as responses:
-        api = {"image": f"{image}:2", "labels": ["rosterd.hosts=shop", "rosterd.paths=/api"]}
-        (shop.folder / "compose.override.yaml").write_text(json.dumps({"services": {"api": api}}))
-        await shop.compose("up", "-d")
-        await blog.compose("up", "-d")
-        await until_answered(shop, "shop/api/cart", body="2")
-        await until_answered(shop, "blog.localhost/", body="2")
-        await until_answered(shop, 'unknown/"\\', 404)
-        await shop.compose("exec", "-T", "balancer", "rosterd", "status", "--check")
-        await shop.compose("exec", "-T", "balancer", "rosterd", "balancers")
-
-        (app,) = await shop.containers("app")
-        example = documented("docs/compose.md", "toml")[0].replace('"localhost"', '"shop"')
-        example = example.replace("192.0.2.10:8080", f"{await shop.address_of(app)}:8000")
-        for host in ("old.example.org", "new.example.org"):  # the file is created, and then replaced
-            edited = settings.with_suffix(".tmp")
-            edited.write_text(f"{example.replace('old.example.org', host)}\n[proxy]\nkeep_alive_timeout_s = 50\n")
-            edited.replace(settings)
-            await until_answered(shop, f"{host}/")
+def test_sites_are_added_beside_the_first_app(lab: Lab, web: Host) -> None:
+    web.run("cd shop; docker compose up -d")
+    until_served(lab, web, 1)
+    with lab.stranger.traffic(web.address) as responses:
+        write_project(web, "blog", {"app": app("blog"), "api": app("shop", "rosterd.paths=/api")})
+        web.run("cd blog; IMAGE=other-app docker compose up -d")
+        for url in ("blog/", "shop/api/cart"):
+            until_served(lab, web, 1, url, version="2")
     assert failed(responses) == []
-    assert await shop.compose("ps", "-q", "balancer") == balancer
+    assert {response.body.split()[0] for response in responses} == {"1"}
+    assert re.search(r"shop-app\S* +healthy 1/1", rosterd(web, "status"))
+    assert "blog-api" in web.run("curl -fsS --noproxy '*' http://localhost:9780/")
 
-    lines = [json.loads(line) for line in (await logs(shop, "balancer")).splitlines()]
-    assert all(line["time"] and line["event"] for line in lines)
-    problems = [json.dumps(line) for line in lines if line["level"] != "info"]
-    assert [line for line in problems if not OF_A_BUSY_MACHINE.search(line)] == []
-    assert {"serf.logged", "haproxy.logged", "supervisord.logged", "daemon.ready"} <= {line["event"] for line in lines}
-    assert ("unknown", '/"\\', 404) in {(line.get("host"), line.get("path"), line.get("status")) for line in lines}
+    def logged_requests() -> set[tuple[str, str, int]]:
+        lines = map(json.loads, web.docker("logs", "rosterd-balancer").splitlines())
+        return {(line.get("host"), line.get("path"), line.get("status")) for line in lines}
+
+    assert lab.stranger.get(web.address, 'unknown/"\\').status == 404
+    until(lambda: ("unknown", '/"\\', 404) in logged_requests(), "the access log", every_s=0.3)
+
+
+def test_containers_come_and_go_without_a_failed_request(lab: Lab, web: Host) -> None:
+    write_project(web, "wiki", {"app": app("wiki")})
+    web.run("cd wiki; docker compose up -d")
+    until_served(lab, web, 1, "wiki")
+    with lab.stranger.traffic(web.address, "wiki/", methods=READS_AND_WRITES) as responses:
+        for replicas in (1, 3):
+            web.run(f"cd wiki; IMAGE=other-app docker compose up -d --scale app={replicas}")
+            until_served(lab, web, replicas, "wiki", version="2")
+        first, second, _ = containers(web, "wiki")
+        web.docker("stop", first)
+
+        # What changes while no registrar runs is found at its next start.
+        web.docker("kill", "rosterd-registrar")
+        web.docker("start", first, "rosterd-registrar")
+        until_served(lab, web, 3, "wiki")
+        web.docker("stop", second)
+        until_served(lab, web, 2, "wiki")
+    assert failed(responses) == []
+
+
+def test_deploy(lab: Lab, web: Host) -> None:
+    deploy_broken_and_good(lab, web, "news", "docker compose", "rosterd-deploy")
+
+
+def test_deploy_with_the_script_of_the_release(lab: Lab, web: Host) -> None:
+    web.run(f"git -C {HOME} show {FIFTH}:compose/rosterd-deploy >released-deploy; chmod +x released-deploy")
+    deploy_broken_and_good(lab, web, "forum", "docker compose", "released-deploy")
+
+
+def test_deploy_with_other_compose(lab: Lab, web: Host, other_compose: tuple[str, ...]) -> None:
+    deploy_broken_and_good(lab, web, f"site{uuid4().hex[:6]}", shlex.join(other_compose), "rosterd-deploy")
+
+
+def deploy_broken_and_good(lab: Lab, web: Host, site: str, compose: str, script: str) -> None:
+    """A version that fails its check gets no request and is removed; a good one replaces the old containers."""
+    write_project(web, site, {"app": app(site)})
+    web.run(f"cd {site}; {compose} up -d --scale app=2")
+    until_served(lab, web, 2, site)
+    old = containers(web, site)
+    with lab.stranger.traffic(web.address, site, methods=READS_AND_WRITES) as responses:
+        done = web.attempt(f"cd {site}; IMAGE=broken-app ../{script} --wait 4 app", {"COMPOSE": compose})
+        assert done.returncode == 1, done.stderr
+        assert len(web.run(f"cd {site}; {compose} ps --all -q app").split()) == 2
+        assert containers(web, site) == old
+
+        web.run(f"cd {site}; IMAGE=other-app ../{script} --watch 3 app", {"COMPOSE": compose})
+        assert not set(containers(web, site)) & set(old)
+        until_served(lab, web, 2, site, version="2")
+    assert failed(responses) == []
+
+
+@needs_pebble
+def test_https_is_turned_on_and_outlasts_a_restart_with_broken_settings(
+    lab: Lab, web: Host, settings: Path, tmp_path: Path
+) -> None:
+    write_project(web, "public", {"app": app(SITE)})
+    web.run("cd public; docker compose up -d")
+    with certificate_authority(lab, tmp_path) as acme:
+        shutil.copy(tmp_path / "ca.crt", settings.parent)
+        settings.write_text(acme)
+        certificate = until_certified(lab, web)
 
     settings.write_text("[[declared]\n")
-    with socket.create_connection((HOST, shop.ports.http)) as idle:
-        idle.sendall(b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n")
-        assert idle.recv(1)
-        began_at = time.monotonic()
-        await shop.compose("stop", "balancer")
-        assert time.monotonic() - began_at < 30, "the idle connection has delayed the stop"
-    await shop.compose("up", "-d", "--force-recreate", "--no-deps", "balancer")
-    for site in ("shop", "blog.localhost", "new.example.org"):
-        await until_answered(shop, f"{site}/")
-    assert "config.candidate_rejected" in await logs(shop, "balancer")
-
-
-async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart, image: str) -> None:
-    assert len(COMPOSE_FILE.read_text(encoding="utf-8").splitlines()) <= 25
-    await shop.up(1)
-    await shop.until_served(1, "1")
-    async with shop.traffic() as responses:
-        shop.environ["IMAGE"] = f"{image}:2"
-        await shop.up(1)
-        await shop.until_served(1, "2")
-        await shop.up(3)
-        await shop.until_served(3, "2")
-        first, second, third = await shop.containers("app")
-        await shop.run("docker", "stop", first)
-
-        # What changes while no registrar runs is found at its next start, and other agents are left alone.
-        (registrar,) = await shop.containers("registrar")
-        (kept,) = (agent for agent in shop.agents() if third in agent)
-        started_at = await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept)
-        await shop.run("docker", "kill", registrar)
-        await shop.run("docker", "stop", second)
-        await shop.run("docker", "start", first, registrar)
-        await shop.until_served(2, "2")
-        assert await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept) == started_at
-    assert failed(responses) == []
-
-    # A killed container cannot leave. Without the registrar's announcement its member would be `failed`.
-    await shop.run("docker", "kill", first)
-
-    async def has_left() -> bool:
-        members = await shop.compose("exec", "-T", "balancer", "rosterd", "members")
-        return set(re.findall(rf"^{first} +\S+ +(\w+) ", members, re.MULTILINE)) == {"left"}
-
-    await until(has_left, "the killed container to have left")
-    output = await logs(shop, "balancer")
-    assert "Encrypted: true" in output
-    assert not re.findall(r".*(?:rsyslogd|exited:).*", output)
-
-    key = (await shop.compose("exec", "-T", "balancer", "cat", "/var/lib/cluster/encrypt_key")).strip()
-    described = await shop.run("docker", "inspect", kept)
-    assert key not in described
-    assert "docker.sock" not in described
-
-    await shop.compose("down", "--volumes")
-
-    async def nothing_is_left() -> bool:
-        return not shop.agents() and not any(owned_by(shop.project))
-
-    await until(nothing_is_left, "the agents to end")
-
-
-@pytest.mark.parametrize("shop", [RELEASED_FILE], ids=["0.2.0"], indirect=True)
-async def test_released_compose_file_serves_only_valid_labels_on_its_own_network(shop: QuickStart, image: str) -> None:
-    await shop.up(1)
-    await shop.until_served(1, "1")
-
-    async def has_access_log_as_text() -> bool:
-        return ' "GET / HTTP/1.1"\n' in await logs(shop, "balancer")
-
-    await until(has_access_log_as_text, "the access log")
-    assert "CRIT" not in await logs(shop, "balancer")
-    run = (
-        "docker",
-        "run",
-        "--detach",
-        f"--label=com.docker.compose.project={shop.project}",
-        "--label=rosterd.role=backend",
-    )
-    await shop.run(*run, f"--name={shop.project}-elsewhere", "--label=rosterd.port=8000", f"{image}:1")
-    await shop.run(
-        *run,
-        f"--name={shop.project}-wrong",
-        f"--network={shop.project}_default",
-        "--label=rosterd.port=http",
-        f"{image}:1",
-    )
-
-    async def is_rejected() -> bool:
-        return "container.rejected" in await logs(shop, "registrar")
-
-    await until(is_rejected, "the label to be rejected")
-    lines = map(json.loads, (await logs(shop, "registrar")).splitlines())
-    (line,) = (line for line in lines if line["event"] == "container.rejected")
-    assert line["container"] == f"{shop.project}-wrong"
-    assert "rosterd.port" in line["reason"]
-    assert not [agent for agent in shop.agents() if "elsewhere" in agent or "wrong" in agent]
-
-    # A new balancer and a new registrar know no member, and the application's agent knows neither of them.
-    await shop.compose("up", "-d", "--force-recreate", "--no-deps", "balancer", "registrar")
-    await shop.until_served(1, "1")
-
-
-async def give_away(shop: QuickStart, address: str, image: str) -> None:
-    """Start containers without labels of rosterd until one of them has this free address."""
-    run = ("docker", "run", "--detach", f"--label={PROJECT_LABEL}={shop.project}", f"--network={shop.project}_default")
-    for _ in range(4):
-        if await shop.address_of((await shop.run(*run, image)).strip()) == address:
-            return
-    pytest.fail(f"the engine gave {address} to no new container")
-
-
-async def test_container_that_gets_the_address_of_the_app_gets_no_request(shop: QuickStart, image: str) -> None:
-    """First all containers end at once, as with their engine. Then the app crashes while no registrar reports it."""
-    await shop.up(1)
-    await shop.until_served(1, "1")
-    (app,), (balancer,), (registrar,) = [await shop.containers(name) for name in ("app", "balancer", "registrar")]
-    address = await shop.address_of(app)
-
-    async def is_stored() -> bool:
-        return f" {address}:8000 " in await shop.run("docker", "exec", balancer, "cat", "/var/lib/rosterd/haproxy.cfg")
-
-    async def is_forgotten() -> bool:
-        return not await is_stored()
-
-    async def is_ready() -> bool:
-        return "daemon.ready" in await shop.run("docker", "logs", f"--since={restarted_at}", balancer)
-
-    await until(is_stored, "the app's address to be stored")
-    await shop.run("docker", "kill", balancer, registrar, app)
-    await give_away(shop, address, f"{image}:2")
-    restarted_at = time.time()
-    async with shop.traffic(rate=10) as responses:
-        await shop.run("docker", "start", balancer, registrar)
-        await until(is_ready, "the balancer to be ready")
-        await shop.run("docker", "start", app)
-        await shop.until_served(1, "1")
-    accepted = list(dropwhile(lambda response: response.status == 0, responses))
-    assert {(response.status, response.body.split()[0]) for response in accepted} == {(200, "1")}
-    assert accepted[0].took_s > 1
-
-    address = await shop.address_of(app)
-    await until(is_stored, "the app's new address to be stored")
-    await shop.run("docker", "kill", registrar, app)
-    await give_away(shop, address, f"{image}:2")
-    await until(is_forgotten, "the failed member's server to be removed")
-    assert (await request(shop.ports.http, timeout_s=2)).status == 0
-    assert (await shop.attempt("docker", "exec", balancer, "rosterd", "status", "--check")).returncode == 2
-
-
-async def test_rolling_deploy(shop: QuickStart, image: str) -> None:
-    await deploy_broken_and_good(shop, image)
-
-
-async def test_rolling_deploy_with_other_compose(shop: QuickStart, image: str, other_compose: tuple[str, ...]) -> None:
-    shop.command, shop.environ["COMPOSE"] = other_compose, " ".join(other_compose)
-    await deploy_broken_and_good(shop, image)
-
-
-async def deploy_broken_and_good(shop: QuickStart, image: str) -> None:
-    """A broken version gets no request and is removed; a good one replaces the old containers."""
-    await shop.up(2)
-    await shop.until_served(2, "1")
-    old = await shop.containers("app")
-    async with shop.traffic() as responses:
-        shop.environ["IMAGE"] = f"{image}:broken"
-        done = await shop.attempt("./rosterd-deploy", "--wait", "4", "app")
-        assert done.returncode == 1, done.stderr
-        assert len((await shop.compose("ps", "--all", "-q", "app")).split()) == 2
-        assert await shop.containers("app") == old
-
-        shop.environ["IMAGE"] = f"{image}:2"
-        await shop.run("./rosterd-deploy", "--watch", "3", "app")
-        new = await shop.containers("app")
-        assert len(new) == 2
-        assert not set(new) & set(old)
-    assert failed(responses) == []
-    assert {response.body.split()[0] for response in responses[-20:]} == {"2"}
-
-
-async def test_deploy_script_of_the_release_works_with_this_balancer(shop: QuickStart, image: str) -> None:
-    released = await shop.run("git", "-C", str(COMPOSE_FILE.parent), "show", "d485f113:compose/rosterd-deploy")
-    script = shop.folder / "rosterd-deploy"
-    script.unlink()
-    script.write_text(released)
-    script.chmod(0o755)
-    await deploy_broken_and_good(shop, image)
+    web.docker("restart", "rosterd-balancer")
+    status = "docker exec rosterd-balancer rosterd status"
+    until(lambda: "edit rejected" in web.attempt(status).stdout, "the new daemon to reject the file", every_s=1)
+    assert until_certified(lab, web) == certificate

@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
 from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab, open_lab
-from tests.e2e.quick_start import COMPOSE_FILE, build_app, documented
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.quick_start import COMPOSE_FILE, documented
+from tests.e2e.readme import usual_images
 from tests.support.polling import until
 
-pytestmark = needs_lab
+pytestmark = [needs_lab, pytest.mark.more_sidecars]
 
 
 @pytest.fixture
-def lab() -> Iterator[Lab]:
-    with open_lab() as opened:
-        yield opened
-
-
-@pytest.fixture
-def host(images: None, lab: Lab) -> Host:  # noqa: ARG001  the host gets them
-    names = {name: name for name in ("rosterd-balancer", "rosterd-registrar")}
-    return lab.add("host", {**names, "my-app": f"{build_app('no-shell')}:1"})
+def host(lab: Lab) -> Host:
+    return lab.add("host", usual_images())
 
 
 def test_other_projects_return_after_the_key_is_lost_and_stay_during_a_rotation(lab: Lab, host: Host) -> None:

@@ -16,6 +16,8 @@ from tests.support.packages import TREE
 from tools import deb
 from tools.markdown import Page
 
+pytestmark = pytest.mark.release
+
 COMMANDS = next(
     block.text.splitlines()
     for block in Page(TREE / "docs" / "containers.md").blocks

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,10 +10,10 @@ import pytest
 from compose.containers.engine import Engine
 from compose.waiting import ask_until
 from tests.e2e.hosts import Host
-from tests.e2e.lab import needs_lab, open_lab
+from tests.e2e.lab import Lab, needs_lab
 from tests.e2e.quick_start import WITHIN_S, QuickStart, build_app, documented
 
-pytestmark = needs_lab
+pytestmark = [needs_lab, pytest.mark.more_sidecars]
 
 
 @pytest.fixture(scope="module")
@@ -23,14 +22,13 @@ def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of the
 
 
 @pytest.fixture
-def hosts(image: str) -> Iterator[tuple[Host, Host]]:
-    with open_lab() as lab:
-        images = ("rosterd-balancer", "rosterd-registrar", f"{image}:1", f"{image}:2")
-        first, second = lab.add("first", images), lab.add("second", images)
-        address = first.address
-        first.docker("swarm", "init", f"--advertise-addr={address}")
-        second.docker("swarm", "join", "--token", first.docker("swarm", "join-token", "-q", "worker").strip(), address)
-        yield first, second
+def hosts(lab: Lab, image: str) -> tuple[Host, Host]:
+    images = ("rosterd-balancer", "rosterd-registrar", f"{image}:1", f"{image}:2")
+    first, second = lab.add("first", images), lab.add("second", images)
+    address = first.address
+    first.docker("swarm", "init", f"--advertise-addr={address}")
+    second.docker("swarm", "join", "--token", first.docker("swarm", "join-token", "-q", "worker").strip(), address)
+    return first, second
 
 
 async def test_app_on_a_second_host_is_served_and_deployed(
