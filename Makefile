@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
 suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser
-.PHONY: $(suites) help help-all setup demo simulate images matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machine-debs clean
+.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -40,10 +40,10 @@ demo: ## Run a cluster and change it under load (DEMO=local, DEMO_STAY=1, DEMO_R
 
 test: ## Run the unit, contract and integration tests
 test: paths =
-test: options = -n 6 --dist loadfile
+test: options = --forks=8
 
 unit: ## Run the tests that start no other program of the product
-unit: options = -n 3
+unit: options = --forks=3
 
 scenarios: ## Run the slow tests of the whole daemon: drains, crashes, certificates, key rotation
 scenarios: options = -n 8 --dist loadfile $(S)
@@ -62,7 +62,7 @@ compat: options = -n 5 $(K)
 
 e2e: ## Test the cluster in containers; installs and starts an engine where none answers
 e2e: level = e2e
-e2e: options = $(E)
+e2e: options = -n 2 --dist loadgroup $(E)
 
 faults: ## Break everything around a balancer, and fuzz what it reads; some parts need root
 faults: level = faults
@@ -117,6 +117,9 @@ browser: ## Look at the page with a real browser, without a screen; installs chr
 browser: level = browser
 browser: paths = tests/page
 browser: options = $(B)
+
+test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
+	@$(MAKE) --jobs=1 --keep-going lint $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
 
 lint: ## Check style, format, the order of imports, and the types of the source
 	@compose/setup test

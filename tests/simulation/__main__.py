@@ -2,7 +2,7 @@
 
 | variable | meaning |
 |---|---|
-| `SEEDS` | the seeds, such as `17-17` or `5001-9000`; default `1-1000`, which CI runs too |
+| `SEEDS` | the seeds, such as `17-17` or `5001-9000`; default `1-1000` |
 | `MAX_S` | no seed starts after this number of seconds; by default, all seeds run |
 | `MEMBERS`, `BALANCERS`, `INCIDENTS` | the size of each cluster (default 6 and 2), and the number of incidents (25) |
 | `JOBS` | the number of seeds that run at the same time; default one for each processor |
