@@ -101,16 +101,16 @@ def _weight_reason(effective: Effective | None, *, is_set_aside: bool) -> schema
 
 
 def _deploy(progress: Progress) -> schema.Deploy:
-    switch, evidence = progress.switch, progress.evidence
+    switch, verdict = progress.switch, progress.verdict
     return {
         "name": switch.name,
         "owner": switch.owner,
         "services": list(progress.services),
         "phase": cast("schema.DeployPhase", switch.phase.name.lower()),
         "abandoned": progress.is_abandoned,
-        "requests": evidence.requests,
-        "failed": evidence.errors + evidence.refused,
-        "fallbacks": evidence.rescued,
+        "requests": verdict.new.total,
+        "failed": verdict.new.errors + verdict.new.refusals,
+        "fallbacks": verdict.got.get("rescued", 0),
     }
 
 
