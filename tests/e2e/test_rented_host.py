@@ -70,6 +70,11 @@ def test_join_names_a_balancer_that_comes_through_a_vpn(lab: Lab, edge: Host) ->
     far.run(join)
     assert log_options(far, "agent") == {"max-size": "3m"}
 
+    far.run("{ echo flush ruleset; nft list ruleset; } >saved.nft; nft -f saved.nft")
+    assert "DOCKER-USER" in far.run("./rosterd-host firewall"), "iptables cannot read the rule now, but it is there"
+    far.run("./rosterd-host leave")
+    assert "ct mark" not in far.run("nft list ruleset")
+
 
 def test_reloaded_firewall_is_repaired_or_reported(lab: Lab, edge: Host) -> None:
     until_status(edge, None)
@@ -86,5 +91,7 @@ def test_reloaded_firewall_is_repaired_or_reported(lab: Lab, edge: Host) -> None
 
     edge.run("nft flush ruleset")
     until_status(edge, "flush")
-    edge.run("iptables -P FORWARD DROP")
+    edge.run("iptables -N DOCKER")  # a restart of Docker before version 28 sets no policy
+    until_status(edge, "FORWARD DROP")
+    edge.run("iptables -X DOCKER; iptables -P FORWARD DROP")
     until_status(edge, None)

@@ -113,8 +113,8 @@ class Agent:
             return
         if tables != self._tables.text:
             await asyncio.to_thread(self._tables.set, tables)
-        if balancers - {address} and not self._has_exception:
-            with self._reported("host.forwarding_blocked"):
+        with self._reported("host.forwarding_blocked"):
+            if balancers - {address} and not self._has_exception:
                 await asyncio.to_thread(firewall.set_exception)
                 self._has_exception = True
         self._publish_applied = publish
@@ -131,8 +131,8 @@ class Agent:
         """Return whether all ports that are given out are on disk. A full disk holds up no other change."""
         inventory = self._inventory.as_json()
         content: dict[str, Any] = {"inventory": inventory, "peers": dict(self._peers.kinds)}
-        if content != self._stored:
-            with self._reported("host.state_unsaved"):
+        with self._reported("host.state_unsaved"):
+            if content != self._stored:
                 await asyncio.to_thread(config.store, config.INVENTORY, content)
                 self._stored = content
         return bool(inventory["next_port"] == self._stored["inventory"]["next_port"])

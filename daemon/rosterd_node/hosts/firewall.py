@@ -8,6 +8,7 @@ ports.
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -78,6 +79,7 @@ table bridge rosterd {{
 
 _EXCEPTION = f"DOCKER-USER -m connmark --mark {MARK:#x}/0xffff0000 -m comment --comment rosterd -j ACCEPT".split()
 """Lets our connections pass Docker's filter, whose drop no other table can overrule."""
+_DOCKER_CHAIN = ("ip", "filter", _EXCEPTION[0])
 
 
 def tables(address: str, forwards: Sequence[Forward], balancers: Iterable[str], hosts: Iterable[str]) -> str:
@@ -152,7 +154,13 @@ def problem_of_docker(veths: Iterable[str]) -> str:
 
 
 def has_exception() -> bool:
-    return not _iptables("-C", *_EXCEPTION)
+    return bool(_handles_of_exception()) or not _iptables("-C", *_EXCEPTION)
+
+
+def _handles_of_exception() -> list[str]:
+    """Find it also after `nft` has saved and loaded it. It still works then, but iptables cannot read its chain."""
+    rules = _output("nft", "--handle", "list", "chain", *_DOCKER_CHAIN)
+    return re.findall(rf"ct mark .*{MARK:#x}.* accept.* # handle (\d+)", rules)
 
 
 def set_exception() -> None:
@@ -169,6 +177,8 @@ def remove() -> None:
     """Remove all our rules."""
     _run("nft", "-f", "-", given=_REMOVAL)
     _iptables("-D", *_EXCEPTION)
+    for handle in _handles_of_exception():
+        _run("nft", "delete", "rule", *_DOCKER_CHAIN, "handle", handle)
 
 
 def present_rules() -> str:

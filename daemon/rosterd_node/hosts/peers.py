@@ -77,7 +77,7 @@ def twin_problem(members: Iterable[Member], name: str, address: str) -> str:
     if not others:
         return ""
     return (
-        f"the hosts at {' and '.join(sorted({address, *others}))} share the name {name}, so commands cannot tell them "
+        f"this host at {address} shares its name with the one at {min(others)}, so commands cannot tell them "
         "apart: on the newer one, run `rosterd-host leave`, and join with another --name"
     )
 
