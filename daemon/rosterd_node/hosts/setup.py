@@ -193,6 +193,8 @@ def _why_not_ready(host: HostConfig, *, has_joined: bool) -> str:
             raise HostError(f"the host at {endpoint} is called {name} too: give --name with another name")
     if not status.has_rules:
         return "the agent has set no rules: see `docker logs rosterd-agent`"
+    if not status.hosts:
+        return "the agent's Serf does not respond: see `docker logs rosterd-agent`"
     if not status.has_report:
         return "the registrar does not report to the agent: see `docker logs rosterd-registrar`"
     others = [each for each in status.balancers if split_endpoint(each, 0)[0] != host.address]
