@@ -332,7 +332,8 @@ def _suspect(entry: Entry | None) -> Member | None:
     if entry is None or not isinstance(entry.subject, Member) or entry.subject.role == BALANCER:
         return None
     tags = entry.subject.tags
-    return entry.subject if REGISTRAR in tags or any(map(_resembled, tags)) else None
+    has_near_miss = REGISTRAR in tags and any(protection_in_label(tag) or tag.startswith(MISSPELT) for tag in tags)
+    return entry.subject if has_near_miss or any(map(_resembled, tags)) else None
 
 
 def warnings_by_tag(found: UnusedTags, table: Table) -> Mapping[UnusedTag, Sequence[str]]:
