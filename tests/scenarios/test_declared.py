@@ -157,3 +157,16 @@ def test_name_reaches_only_the_containers_that_declare_it_and_can_serve_it(balan
     assert {each["name"] for each in balancer.daemon.status()["services"]} == {"nodes", "shop", "shop-on-two"}
     assert balancer.daemon.command("plan").returncode == 0
     assert_replays(balancer)
+
+
+def test_replica_with_fewer_names_gets_no_request_for_the_others(balancer):
+    both = balancer.add_web(role="shop", hosts=f"{BLOG},{SHOP}", registrar="one/1")
+    wait_site(balancer, BLOG, both)
+    replica = balancer.add_web(role="shop", hosts=SHOP, registrar="two/1")
+
+    def replica_serves():
+        serves = replica.address in {balancer.get(SHOP)[2].get("x-backend-ip") for _ in range(4)}
+        assert {balancer.get(BLOG)[2].get("x-backend-ip") for _ in range(4)} == {both.address}
+        return serves
+
+    balancer.until(replica_serves, "the replica to serve")

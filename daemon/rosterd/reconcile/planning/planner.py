@@ -121,8 +121,8 @@ def next_plan(inputs: PlannerInput) -> Planned:
     brings_entries = backends.reasons or backends.new or backends.gone or other_rules
     if not (isinstance(plan, Reload) and (brings_entries or _new_services(inputs))):
         plan = _with_hosts(plan, inputs, running)
-    if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules
-        plan = without_servers_of(plan, other_rules)
+    if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules, or lacks the route
+        plan = without_servers_of(plan, other_rules | _services_that_lose_routes(inputs))
     futile: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
         futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
@@ -211,6 +211,14 @@ def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
         return frozenset()
     changed = (key for key, value in contents.hosts.items() if key.endswith(RULES) and known.hosts.get(key) != value)
     return frozenset(key.removesuffix(RULES) for key in changed)
+
+
+def _services_that_lose_routes(inputs: PlannerInput) -> frozenset[str]:
+    """Return the services that still get the requests of a route which is to lead to a new service."""
+    contents, known, new = inputs.desired.contents, inputs.text.contents, set(_new_services(inputs))
+    if contents is None or known is None or not new:
+        return frozenset()
+    return frozenset(service for key, service in known.hosts.items() if contents.hosts.get(key) in new)
 
 
 def _new_services(inputs: PlannerInput) -> list[str]:
