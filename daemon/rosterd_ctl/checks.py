@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from rosterd_ctl.definitions import Definitions
@@ -42,6 +42,25 @@ def obstacles(wanted: Definitions, service: Service, host: HostState, started: C
     yield from _volumes(wanted, service, host)
 
 
+def of_renaming(
+    wanted: Definitions, service: Service, departing: Sequence[tuple[HostState, Container]]
+) -> Iterator[str]:
+    """Yield how a new service would harm the data of one that has left the file, and may be its earlier name."""
+    for host in wanted.placement.hosts[service.name]:
+        for mount in (each for each in wanted.mounts(service, host) if each.holds_data):
+            for there, container in departing:
+                before = container.mounts.get(mount.target)
+                if not before or not before.holds_data:
+                    continue
+                if (there.name, before.source) != (host.name, mount.source):
+                    yield (
+                        f"it would not get the data of {container.service}, {before.source} on {there.name}: keep "
+                        f"the name {container.service} for this deploy, or remove the container {container.name}"
+                    )
+                elif container.is_running:
+                    yield f"it would write {mount.source} beside {container.name}: stop that one on {host.name} first"
+
+
 def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
     for container in host.present(service.name):
         for mount in wanted.mounts(service, host):
@@ -62,9 +81,15 @@ def _unreachable(wanted: Definitions, service: Service, host: HostState, started
         there = wanted.placement.hosts[other.name][0]
         cause = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}"
         applied = [port for each in there.present(other.name) for port in each.ports]
+        renumbered = [
+            each for each in other.definition.get("ports", ()) if each.get("published") != str(each["target"])
+        ]
         if not any(port.listens_at(there.address) for port in other.fixed_ports):
             number = next(iter(other.offered_ports), "PORT")
             yield f'{cause}: give {other.name} `ports: ["{there.address}:{number}:{number}"]`, if that is private'
+        elif len(renumbered) == len(other.definition["ports"]):
+            # The app dials one port on all hosts. On the other host, that one may be another project's database.
+            yield f"{cause}: let {other.name} listen on the port that it publishes, and write that number on both sides"
         elif other.name not in started and not any(port.listens_at(there.address) for port in applied):
             yield f"{cause}: run `rosterctl deploy {other.name}` first, which restarts it with its published port"
 
@@ -162,6 +187,20 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
         yield f"these variables change: {', '.join(sorted(variables))}"
     if secrets:
         yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
+
+
+def questions_of_data(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the new mounts that would take another project's data, or hide this one's."""
+    mounted = {mount.source for each in host.present(service.name) for mount in each.mounts.values()}
+    data_paths = wanted.placement.layout.paths.get(host.name, {})
+    for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+        if mount.storage is Storage.SHIPPED and data_paths.get(mount.source) in mounted:
+            yield f"gets {mount.source} from this checkout, and no longer what was written on {host.name}"
+        if not placed.holds_data or placed.source in mounted:
+            continue
+        for other in host.neighbours:
+            if any(each.holds_data and each.source == placed.source for each in other.mounts.values()):
+                yield f"writes {placed.source} on {host.name}, as {other.name} of another project does"
 
 
 def _changed_variables(service: Service, container: Container, of_image: Mapping[str, str]) -> set[str]:

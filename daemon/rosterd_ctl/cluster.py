@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import IO, Final, cast
 
 from rosterd_ctl import images, own_images, settings
 from rosterd_ctl.checkout import Checkout, Targets
@@ -114,6 +114,7 @@ def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Ed
         _require(engine, "up", *options)
         if machine.has_balancer:
             edit.apply(machine.member)
+        machine.member = member_at(machine.url, engine)
         return
     if machine.has_balancer:
         settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, edit.result_on(None))
@@ -132,19 +133,26 @@ def _warn_of_other_balancers(members: Sequence[Host]) -> None:
     """A balancer that the Compose file does not name has not got the settings."""
     _, output, _ = balancer_among(members).engine.execute(BALANCER, ["rosterd", "balancers", "--json"])
     with contextlib.suppress(ValueError):
-        names = {each["node"] for each in json.loads(output)["balancers"]}
-        for name in sorted(names - {each.name for each in members}):
-            say(f"warning: the balancer {name} was left as it is: name its host in x-rosterd.balancers")
+        addresses = {each["address"] for each in json.loads(output)["balancers"]}
+        for address in sorted(addresses - {each.address for each in members}):
+            say(f"warning: the balancer at {address} was left as it is: name its host in x-rosterd.balancers")
 
 
 def _require(engine: Engine, *arguments: str, text: str = "") -> str:
     """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
     names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
     command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names
-    done = subprocess.run(command, env=environ, input=text, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode:
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
+        with cast("IO[str]", script.stdin) as stdin:
+            stdin.write(text)
+        for line in script.stderr or ():
+            if "with this token" not in line:  # the user sees none, and needs none
+                say(line.rstrip().removeprefix("rosterd-host: "))
+        output = "".join(script.stdout or ())
+    if script.returncode:
         raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")
-    return done.stdout
+    return output
 
 
 def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:

@@ -15,6 +15,7 @@ from pydantic import TypeAdapter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import Project
+from rosterd_ctl.running import Container, HostState
 
 VERSION: Final = 1
 RESTORABLE: Final = 5
@@ -46,6 +47,8 @@ class Release:
     project: Project | None = None
     replaced: tuple[str, ...] = ()
     removed: tuple[str, ...] = ()
+    completed: tuple[str, ...] = ()
+    """The services that did their work and ended, with exit code 0. They are not missed afterwards."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,22 +90,29 @@ class History:
         is_open = self.releases and self.releases[-1].outcome in (Outcome.UNFINISHED, Outcome.FINISHING)
         return self.releases[-1] if is_open else None
 
+    def in_service(self, host: HostState, service: str) -> list[Container]:
+        """Return the containers of a service that run, or whose work was done during their release."""
+        done = {each.number for each in self.kept if service in each.completed}
+        return [each for each in host.of(service) if each.is_running or (each.has_completed and each.release in done)]
+
     def begun(self, release: Release, layout: Layout) -> History:
         return replace(self, serial=self.serial + 1, layout=layout, releases=(*self.releases, release))
 
-    def with_outcome(self, outcome: Outcome) -> History:
+    def with_outcome(self, outcome: Outcome, completed: tuple[str, ...] = ()) -> History:
         """Set the outcome of the last release, and forget the definitions that nothing can return to."""
-        changed = replace(self, releases=(*self.releases[:-1], replace(self.releases[-1], outcome=outcome)))
+        last = replace(self.releases[-1], outcome=outcome, completed=completed)
+        changed = replace(self, releases=(*self.releases[:-1], last))
         needed = [*changed.kept[-RESTORABLE:], changed.unfinished]
         releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)
         return replace(self, serial=self.serial + 1, releases=releases)
 
     def rollback_target(self, number: int | None) -> tuple[Release, Project]:
-        """Return a release, or else the kept one before the one that runs. Raises Refused."""
+        """Return a release, or else the last kept one with other sites or workers than run now. Raises Refused."""
         restorable = {each.number: (each, each.project) for each in self.kept if each.project}
         if number is None:
-            ran = [each.number for each in self.releases if each.outcome in (Outcome.KEPT, Outcome.PARTIAL)]
-            earlier = [each for each in ran[:-1] if each in restorable]
+            ran = [each.project for each in self.releases if each.outcome in (Outcome.KEPT, Outcome.PARTIAL)]
+            running = ran[-1].version if ran and ran[-1] else None
+            earlier = [each for each, (_, project) in restorable.items() if project.version != running]
             if not earlier:
                 raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
             number = earlier[-1]

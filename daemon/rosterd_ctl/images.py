@@ -9,10 +9,9 @@ import posixpath
 import secrets
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from pathlib import Path
 from typing import IO, Final
@@ -23,6 +22,7 @@ from rosterd_ctl import compose
 from rosterd_ctl.console import say
 from rosterd_ctl.engine import Engine, in_parallel
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.image_archive import write_without_layers
 from rosterd_ctl.project import Document, Image
 from rosterd_node.registrar.containers import exposed_ports
 
@@ -170,24 +170,6 @@ def _saved(engine: Engine, image: str, name: str) -> Iterator[Path]:
         finally:
             engine.untag(name)
         yield Path(file.name)
-
-
-def write_without_layers(saved: Path, count: int, target: IO[bytes]) -> None:
-    """Write the archive of an image compressed, and without the files of its first layers."""
-    with tarfile.open(saved) as whole, tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as short:
-        layers = json.load(whole.extractfile("manifest.json"))[0]["Layers"]  # type: ignore[arg-type]  # it is a file
-        left_out = set(layers[:count]) - set(_with_link_targets(whole, layers[count:]))
-        for entry in whole:
-            if entry.name not in left_out:
-                short.addfile(entry, whole.extractfile(entry) if entry.isfile() else None)
-
-
-def _with_link_targets(archive: tarfile.TarFile, names: Sequence[str]) -> Iterator[str]:
-    """A layer that occurs twice is stored once."""
-    for entry in map(archive.getmember, names):
-        yield entry.name
-        if entry.issym():
-            yield posixpath.normpath(posixpath.join(posixpath.dirname(entry.name), entry.linkname))
 
 
 def _load(engine: Engine, archive: IO[bytes], title: str) -> str:

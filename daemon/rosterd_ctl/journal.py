@@ -35,7 +35,7 @@ class Journal:
         self.history = self.history.begun(release, layout)
         in_parallel(lambda lock: lock.tell(history=text_of(self.history)), self.locks)
 
-    def note(self, outcome: Outcome) -> None:
+    def note(self, outcome: Outcome, completed: tuple[str, ...] = ()) -> None:
         """One host that has it is enough, since the newest copy counts."""
 
         def write(lock: Lock) -> bool:
@@ -46,7 +46,7 @@ class Journal:
                 return False
             return True
 
-        self.history = self.history.with_outcome(outcome)
+        self.history = self.history.with_outcome(outcome, completed)
         if not any(in_parallel(write, self.locks)):
             raise CtlError("no host has recorded the outcome: the next deploy finishes or undoes this release")
 
@@ -62,7 +62,10 @@ class Journal:
             in_parallel(lambda host: self._tidy(host, found[host], needless), hosts)
             if outcome is Outcome.KEPT:
                 in_parallel(self._name_images, hosts)
-            self.note(outcome)
+            completed = {
+                each.service for each in containers if each.has_completed and each.release == self.release.number
+            }
+            self.note(outcome, tuple(sorted(completed)))
             in_parallel(self._prune, self.locks)
         except FAILURES as error:
             say(f"warning: {cause_of(error)}")

@@ -50,4 +50,4 @@ def _any_runs(containers: Sequence[Container]) -> bool:
 
 
 def _is_sound(container: Container) -> bool:
-    return container.status == "running" or (container.status == "exited" and container.exit_code == 0)
+    return container.status == "running" or container.has_completed

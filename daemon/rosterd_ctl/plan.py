@@ -101,8 +101,8 @@ class _Planner:
     def plan(self) -> Plan:
         steps = self._steps()
         created = [step.service for step in steps if step.action is not Action.RESUME]
-        self._refuse_obstacles(created)
         removed = self._removed()
+        self._refuse_obstacles(created)
         untouched = [each for each in self._services.values() if each not in created]
         behind = {each.name for each in untouched if not self._is_current(each)}
         others = self._released.services.keys() - self._services.keys() - set(removed)
@@ -114,7 +114,7 @@ class _Planner:
             steps=steps,
             removed=removed,
             left={each.name: self._why_left(each) for each in untouched if each.name not in stepped},
-            behind=[] if self._request.is_rollback else sorted(behind - stepped),
+            behind=[] if self._request.is_rollback else sorted((behind - stepped) | self._left_on_old_image(created)),
             notes=list(dict.fromkeys(self._notes(created))),
             questions=list(dict.fromkeys(self._questions(created, removed))),
         )
@@ -124,13 +124,13 @@ class _Planner:
     def _is_missing(self, service: Service) -> bool:
         if service.kind is Kind.MIGRATION:
             return False
-        return not all(host.running(service.name) for host in self._placed[service.name])
+        return not all(self._history.in_service(host, service.name) for host in self._placed[service.name])
 
     def _is_current(self, service: Service) -> bool:
         if service.kind is Kind.MIGRATION:
             return self._has_run(service)
         for host in self._hosts:
-            running = host.running(service.name)
+            running = self._history.in_service(host, service.name)
             if len(running) != self._replicas(service, host):
                 return False
             if not all(self._matches(each, service, host) for each in running):
@@ -141,7 +141,7 @@ class _Planner:
         if released := self._released.services.get(migration.name):
             return released.version == migration.version
         (host,) = self._placed[migration.name]
-        completed = [each for each in host.of(migration.name) if not each.is_running and each.exit_code == 0]
+        completed = [each for each in host.of(migration.name) if each.has_completed]
         return any(self._matches(each, migration, host) for each in completed)
 
     def _matches(self, container: Container, service: Service, host: HostState) -> bool:
@@ -228,7 +228,13 @@ class _Planner:
     def _refuse_obstacles(self, created: Sequence[Service]) -> None:
         names = {each.name for each in created}
         obstacles: list[str] = []
+        known = {*self._services, *self._request.inactive}
+        departing = [(host, each) for host in self._hosts for each in host.containers if each.service not in known]
         for service in created:
+            if not any(host.of(service.name) for host in self._hosts):
+                obstacles += (
+                    f"{service.name}: {each}" for each in checks.of_renaming(self._wanted, service, departing)
+                )
             obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
             for host in self._placed[service.name]:
                 obstacles += (
@@ -236,6 +242,18 @@ class _Planner:
                 )
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
+
+    def _left_on_old_image(self, created: Sequence[Service]) -> set[str]:
+        """Return the services of other profiles that run an image which this release replaces."""
+        replaced = {
+            container.image_id
+            for service in created
+            for host in self._hosts
+            for container in host.running(service.name)
+            if host.fingerprints.get(container.image_id) != service.image.fingerprint
+        }
+        running = (each for host in self._hosts for name in self._request.inactive for each in host.running(name))
+        return {each.service for each in running if each.image_id in replaced}
 
     def _why_left(self, service: Service) -> str:
         if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
@@ -246,6 +264,9 @@ class _Planner:
 
     def _notes(self, created: Sequence[Service]) -> Iterator[str]:
         yield from drift(self._hosts, self._history)
+        for name in sorted(self._request.inactive):
+            if any(host.running(name) for host in self._hosts):
+                yield f"{name} runs, and stays as it is: to release it too, give its --profile"
         for service in created:
             yield from (f"{service.name}: {each}" for each in checks.label_warnings(self._project.name, service))
         for service in self._services.values():
@@ -261,7 +282,12 @@ class _Planner:
         layout = self._history.layout
         for service in created:
             released = self._released.services.get(service.name)
-            changes = checks.questions(self._project.name, service, self._hosts, released)
+            changes = list(checks.questions(self._project.name, service, self._hosts, released))
+            for host in self._hosts:
+                if host in self._placed[service.name]:
+                    changes += checks.questions_of_data(self._wanted, service, host)
+                elif host.running(service.name):
+                    changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
             yield from (f"{service.name}: {each}" for each in changes)
             left = set(layout.data_hosts.get(service.name, ())) - {host.name for host in self._placed[service.name]}
             if left and self._project.data_of(service):
@@ -283,7 +309,7 @@ def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
     kept = [each.number for each in history.kept]
     for name, service in history.current.services.items():
         running = [(host, each) for host in hosts for each in host.running(name)]
-        if not running and service.kind is not Kind.MIGRATION:
+        if service.kind is not Kind.MIGRATION and not any(history.in_service(host, name) for host in hosts):
             yield f"{name} is not running"
         last_replaced = max((each.number for each in history.kept if name in each.replaced), default=None)
         for host, container in running:

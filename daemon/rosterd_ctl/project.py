@@ -208,6 +208,11 @@ class Project:
         taken = {name: each for name, each in other.services.items() if name in names}
         return Project(self.name, own | taken, other.volumes | self.volumes, other.networks | self.networks)
 
+    @property
+    def version(self) -> object:
+        """Equal for two projects between which a rollback would change nothing."""
+        return {name: each.version for name, each in self.services.items() if each.kind in (Kind.SITE, Kind.WORKER)}
+
     def data_of(self, service: Service) -> list[Mount]:
         """Return the mounts that tie a service to a host: it writes them, or reads what another one writes."""
         written = {mount.store for each in self.services.values() for mount in each.mounts if mount.holds_data}
@@ -249,6 +254,13 @@ def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]
     awaited = {name for each in services.values() for name, condition in each.needs.items() if condition == COMPLETED}
     sites = {name for name, each in services.items() if labels_of(each.as_container(config["name"]))} - awaited
     of_sites = {origin for name in sites for origin in origins(services[name])}
+    # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
+    migrated = {
+        name
+        for migration in (services[each] for each in awaited & services.keys())
+        for name, each in services.items()
+        if each.image.is_built and origins(each) & origins(migration) and not migration.connects_to(name)
+    }
     kinds = {}
     for name, service in services.items():
         has_volume = any(mount.holds_data and mount.storage is not Storage.SEEDED for mount in service.mounts)
@@ -256,7 +268,7 @@ def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]
             kinds[name] = Kind.MIGRATION
         elif name in sites:
             kinds[name] = Kind.SITE
-        elif has_volume and of_sites.isdisjoint(origins(service)):
+        elif has_volume and of_sites.isdisjoint(origins(service)) and name not in migrated:
             kinds[name] = Kind.DATA
         else:
             kinds[name] = Kind.WORKER

@@ -10,12 +10,14 @@ from datetime import UTC, datetime
 from rosterd_ctl import history, images
 from rosterd_ctl.checkout import Checkout, Targets
 from rosterd_ctl.console import confirm, print_table, say
+from rosterd_ctl.definitions import Definitions
 from rosterd_ctl.engine import Engine, connect, in_parallel
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.history import Outcome, Release
 from rosterd_ctl.hosts import Host, balancer_among, members, platform_of
 from rosterd_ctl.journal import Journal
 from rosterd_ctl.lock import Lock, locked
+from rosterd_ctl.placement import shipped_path
 from rosterd_ctl.plan import Action, Plan, Request, Step, plan_of
 from rosterd_ctl.project import Image, Kind, project_of
 from rosterd_ctl.rollout import Rollout, recover
@@ -111,13 +113,15 @@ class _Releaser:
         for note in plan.notes:
             say(f"note: {note}")
         if plan.is_empty:
-            say("nothing to do")
+            say("nothing to do" + (f", but the changes to {', '.join(plan.behind)} wait" if plan.behind else ""))
             return
         confirm(plan.questions, yes=self._options.yes or self._options.is_dry_run)
         if self._options.is_dry_run:
             return
         self._lock_unchanged()
-        self._supply([step for step in plan.steps if step.action is not Action.RESUME], plan, supplies)
+        creating = [step for step in plan.steps if step.action is not Action.RESUME]
+        self._send_images(creating, supplies)
+        self._send_files(creating, plan.wanted, supplies)
         release = self._record_of(plan, target)
         journal = Journal(self._project, self.history, self._locks)
         journal.begin(release, plan.wanted.placement.layout)
@@ -163,20 +167,21 @@ class _Releaser:
             raise Refused("the project has changed on the hosts since the plan was made: run this again")
         self.states = states
 
-    def _supply(self, steps: Sequence[Step], plan: Plan, supplies: _Supplies) -> None:
-        for step in steps:
-            image = step.service.image
-            users = [each for each in steps if each.service.image.fingerprint == image.fingerprint]
-            if step is users[0]:
-                engines = {
-                    host.name: host.engine for host in self.hosts if any(host.name in one.replicas for one in users)
-                }
-                source, reference = supplies.images.get(image.fingerprint) or self._kept_image(image)
-                images.send(source, reference, engines, image.tag_in(self._project), image.name)
-            for host, state in zip(self.hosts, self.states, strict=True):
-                for mount in plan.wanted.mounts(step.service, state) if host.name in step.replicas else ():
-                    if mount.digest and mount.source.endswith(f"/{mount.digest}/content"):
-                        host.ship(mount.source, supplies.archives.get(mount.digest) or self._kept_files(mount.source))
+    def _send_images(self, steps: Sequence[Step], supplies: _Supplies) -> None:
+        for fingerprint, image in {step.service.image.fingerprint: step.service.image for step in steps}.items():
+            users = [step for step in steps if step.service.image.fingerprint == fingerprint]
+            names = {name for step in users for name in step.replicas}
+            engines = {host.name: host.engine for host in self.hosts if host.name in names}
+            source, reference = supplies.images.get(fingerprint) or self._kept_image(image)
+            title = f"the image of {', '.join(step.service.name for step in users)}"
+            images.send(source, reference, engines, image.tag_in(self._project), title)
+
+    def _send_files(self, steps: Sequence[Step], wanted: Definitions, supplies: _Supplies) -> None:
+        for host, state in zip(self.hosts, self.states, strict=True):
+            for service in (step.service for step in steps if host.name in step.replicas):
+                for mount, placed in zip(service.mounts, wanted.mounts(service, state), strict=True):
+                    if placed.source == shipped_path(self._project, mount):
+                        host.ship(placed.source, supplies.archives.get(mount.digest) or self._kept_files(placed.source))
 
     def _kept_image(self, image: Image) -> tuple[Engine, str]:
         for host in self.hosts:

@@ -14,7 +14,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hosts import Host
 from rosterd_ctl.lock import Lock
 from rosterd_ctl.plan import Step
-from rosterd_ctl.project import Document, Kind
+from rosterd_ctl.project import Document
 from rosterd_ctl.running import Container, container_in
 from rosterd_node.registrar.swap import Swap, stop
 
@@ -62,9 +62,9 @@ class Replacement:
         """Take the service's stopped containers for the new ones."""
         for lock in self._locks:
             containers = [each for each in lock.host.containers(self.project, self.name) if each.status != "created"]
-            newest_first = sorted(containers, key=lambda each: not each.is_running)
+            running_first = sorted(containers, key=lambda each: not each.is_running)
             self._swaps[lock] = Swap(
-                {}, [each.id for each in newest_first[: self.step.replicas.get(lock.host.name, 0)]]
+                {}, [each.id for each in running_first[: self.step.replicas.get(lock.host.name, 0)]]
             )
 
     def start(self) -> None:
@@ -107,8 +107,7 @@ class Replacement:
         """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died."""
         is_ready = True
         for host, container in self._new():
-            is_job = self.step.service.kind is Kind.WORKER and not self.has_old
-            if is_job and container.status == "exited" and container.exit_code == 0:
+            if container.has_completed and not self.has_old:  # a job that nothing waits for
                 continue
             if container.status != "running" or container.restarts:
                 raise self._failure(host, container, "has ended after its start")

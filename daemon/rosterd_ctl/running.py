@@ -53,6 +53,10 @@ class Container:
         """True also between two crashes, since Docker will start it again."""
         return self.status in ("running", "paused", "restarting")
 
+    @property
+    def has_completed(self) -> bool:
+        return self.status == "exited" and self.exit_code == 0
+
 
 @dataclass(frozen=True, slots=True)
 class HostState:
@@ -64,7 +68,7 @@ class HostState:
     has_balancer: bool = False
     containers: tuple[Container, ...] = ()
     neighbours: tuple[Container, ...] = ()
-    """The containers of other projects, with names, labels and ports."""
+    """The containers of other projects, with names, labels, mounts and ports."""
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     image_environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """These two are by the ids of the containers' images."""
@@ -97,7 +101,7 @@ def container_in(inspected: Document) -> Container:
         health=(state.get("Health") or {}).get("Status", ""),
         image_id=inspected["Image"],
         environment=environment_in(inspected),
-        mounts={each["Destination"]: _mount(each) for each in inspected["Mounts"] if each["Type"] != "tmpfs"},
+        mounts=_mounts_in(inspected),
         ports=tuple(
             Port(each["HostIp"], int(each["HostPort"]), port.partition("/")[2])
             for port, bound in bindings.items()
@@ -111,12 +115,18 @@ def neighbour_in(listed: Document) -> Container:
     published = (each for each in listed["Ports"] or () if "PublicPort" in each)
     ports = tuple(Port(each["IP"], each["PublicPort"], each["Type"]) for each in published)
     name = min(listed["Names"] or [""], key=lambda each: each.count("/")).removeprefix("/")
-    return Container(listed["Id"], name, listed["Labels"] or {}, listed["State"], ports=ports)
+    return Container(
+        listed["Id"], name, listed["Labels"] or {}, listed["State"], mounts=_mounts_in(listed), ports=ports
+    )
 
 
 def environment_in(inspected: Document) -> dict[str, str]:
     """Return the variables of a container or an image."""
     return dict(each.split("=", 1) for each in (inspected["Config"] or {}).get("Env") or () if "=" in each)
+
+
+def _mounts_in(described: Document) -> dict[str, Mount]:
+    return {each["Destination"]: _mount(each) for each in described["Mounts"] or () if each["Type"] != "tmpfs"}
 
 
 def _mount(inspected: Document) -> Mount:

@@ -264,6 +264,10 @@ def _lock(deploy: Deploy, facts: Facts) -> Decision:
         return _end(deploy, facts, FAILED, f"failed, and nothing was changed: {facts.silence}")
     if deploy.options.only_recovers:
         return _end(deploy, facts, DONE)
+    return _locked(deploy, facts)
+
+
+def _locked(deploy: Deploy, facts: Facts) -> Decision:
     if reason := _why_refused(deploy, facts.engines):
         return _end(deploy, facts, REFUSED, reason)
     # The containers are listed again after this, since another deploy may have changed them before the lock was taken.
@@ -357,6 +361,8 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
 
 
 def _pause(deploy: Deploy, facts: Facts) -> Decision:
+    if facts.engines.is_interrupted or facts.engines.lost_hosts:
+        return _end(deploy, facts, FAILED, "failed: no container was started, and the old ones go on")
     is_idle = facts.is_settled and not facts.problems
     if not is_idle and facts.now < deploy.since + PAUSE_S:
         return Decision(deploy)

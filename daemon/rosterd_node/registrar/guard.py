@@ -12,12 +12,14 @@ Each line of its input is a JSON object, which it answers with `ok`. An empty ob
 
 from __future__ import annotations
 
+import contextlib
 import json
 import queue
 import shutil
 import socket
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -35,6 +37,7 @@ HISTORY = "history.json"
 OPEN_SWAPS = Path("/swaps.json")
 """In the container's own file system, which outlasts a reboot and ends with the lock."""
 
+ATTEMPTS = 30
 SILENCE_S = 60.0
 """An image that is being sent can delay the signs of life."""
 SILENCE_IN_SWAP_S = 12.0
@@ -81,6 +84,15 @@ def _open_swaps() -> list[Swap]:
     return [Swap(each["old"], each["new"]) for each in json.loads(OPEN_SWAPS.read_bytes())]
 
 
+def _revert(api: docker.APIClient, swap: Swap) -> None:
+    """The engine may still be busy with the dead run's last call. What never starts must not keep the lock."""
+    for _ in range(ATTEMPTS):
+        with contextlib.suppress(OSError):
+            swap.revert(api)
+            return
+        time.sleep(1)
+
+
 def main() -> None:
     """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
     api, folder = docker.from_env().api, Path(sys.argv[1])
@@ -88,10 +100,9 @@ def main() -> None:
         write_durably(OPEN_SWAPS, "[]")
         folder.chmod(0o700)
         _serve(api, folder)
-    # One that cannot start keeps neither the others down nor the project locked. The next deploy finds it stopped.
     with ThreadPoolExecutor() as pool:
         for swap in _open_swaps():
-            pool.submit(swap.revert, api)
+            pool.submit(_revert, api, swap)
     api.remove_container(socket.gethostname(), force=True)
 
 
