@@ -89,7 +89,7 @@ def _read(
     backends = parse_servers_state(servers_state)
     if text is None:
         return backends, NO_HEALTH, ""
-    with_empty = {name: {} for name in names.splitlines()[1:]} | dict(backends)
+    with_empty = {name: backends.get(name, {}) for name in (*backends, *names.splitlines()[1:])}
     return backends, known_down(servers_state, text), new_server_rows(with_empty, text)
 
 
