@@ -191,12 +191,10 @@ def pending_options(claims: Claims, tags: Mapping[str, str]) -> Iterator[tuple[s
         if declaration is None:
             continue
         for name, claim in claims.items():
-            is_stranger = isinstance(claim, Claim) and claim.strangers and names_in(tags) in claim.strangers
-            if (
-                (claim.part_of or name) == declaration.role
-                and not is_stranger
-                and options_of(declaration) != claim.options
-            ):
+            if (claim.part_of or name) != declaration.role:
+                continue
+            is_stranger = isinstance(claim, Claim) and names_in(tags) in claim.strangers
+            if not is_stranger and options_of(declaration) != claim.options:
                 yield name, options_of(declaration)
 
 

@@ -26,11 +26,21 @@ _MAX_HOST: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class _Site:
-    """The routes that exactly these places declare, and the members that declare one of them."""
+    """The routes that exactly these places declare, each with its members."""
 
     places: frozenset[str]
-    routes: frozenset[Route]
-    origins: frozenset[Origin]
+    declaring: Mapping[Route, Sequence[Origin]]
+
+    @property
+    def routes(self) -> frozenset[Route]:
+        return frozenset(self.declaring)
+
+    @property
+    def origins(self) -> frozenset[Origin]:
+        return frozenset(chain.from_iterable(self.declaring.values()))
+
+    def only(self, routes: Collection[Route]) -> _Site:
+        return _Site(self.places, {route: each for route, each in self.declaring.items() if route in routes})
 
     @property
     def beginning(self) -> tuple[float, str]:
@@ -62,6 +72,8 @@ class _Division:
         present = {place for site in sites for place in site.places}
         named = self._named(role, parts, sites, present)
         for name in parts:
+            if name not in named:
+                named |= _kept_apart(name, self.claims[name], named)
             if name not in named and self.claims[name].places <= present:
                 del self.claims[name]  # its containers declare other routes now
         services = {role, *named, *(name for name in parts if name in self.claims)}
@@ -123,10 +135,7 @@ def _sites_of(origins: Collection[Origin], permits: Permits) -> list[_Site]:
     by_places = defaultdict[frozenset[str], list[Route]](list)
     for route in sorted(declaring):
         by_places[frozenset(each.place for each in declaring[route])].append(route)
-    sites = [
-        _Site(places, frozenset(routes), frozenset(each for route in routes for each in declaring[route]))
-        for places, routes in by_places.items()
-    ]
+    sites = [_Site(places, {route: declaring[route] for route in routes}) for places, routes in by_places.items()]
     return sorted(sites, key=lambda site: site.beginning)
 
 
@@ -140,6 +149,16 @@ def _continuation(claim: StoredClaim, sites: Sequence[_Site], present: Collectio
     if claim.places.issubset(present):
         return next((site for site in sites if site.places & claim.places), None)
     return None
+
+
+def _kept_apart(part: str, claim: StoredClaim, named: Mapping[str, _Site]) -> dict[str, _Site]:
+    """While a deploy brings the routes of a part to further places, the old version there must not get them."""
+    for name, site in named.items():
+        own = site.only(claim.routes)
+        lacking = {each.place for each in site.origins - own.origins}
+        if lacking and lacking != site.places:
+            return {part: own, name: site.only(site.routes - own.routes)}
+    return {}
 
 
 def _widest(sites: Sequence[_Site]) -> list[_Site]:

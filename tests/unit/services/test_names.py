@@ -119,6 +119,12 @@ def test_replicas_that_change_their_names_end_as_the_same_service(old, new, has_
     assert cluster.owners == dict.fromkeys(new.split(","), "shop-app")
 
 
+def test_name_in_use_does_not_reach_the_old_version_of_a_host_that_adopts_it():
+    cluster = Cluster().run(1, old=app("shop")).run(2, both=app("shop,beta"))
+    assert cluster.run(1, old=app("shop"), new=app("shop,beta")).reached("beta") == {"both", "new"}
+    assert cluster.run(1, new=app("shop,beta")).owners == {"shop": "shop-app", "beta": "shop-app"}
+
+
 def test_further_site_of_a_part_has_its_port():
     further = {"admin.paths": "/admin", "admin.port": "61001"}
     cluster = Cluster().run(1, live=app("shop", **further)).run(2, trial=app("staging", **further))
