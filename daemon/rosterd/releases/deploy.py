@@ -679,7 +679,7 @@ def _summary(deploy: Deploy, facts: Facts, *, are_all_removed: bool) -> list[str
         return [reminder, done] if deploy.options.is_rollback else [done]
     old = [each for each in facts.engines.among(deploy.old) if each.is_running]
     removal = "the new containers are removed" if are_all_removed else "some new containers are left"
-    if old and any(each.old_up for each in facts.standings.values()):
+    if old and (not facts.standings or any(each.old_up for each in facts.standings.values())):
         outcome = f"failed: {removal}, and the old ones go on: {_names(deploy, old)}"
     else:
         outcome = f"failed: {removal}, and NO OLD CONTAINER IS SERVED: see `rosterd status`"

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from shlex import quote
 from typing import Final
 
-from rosterd.releases.rehearsal import HEALTH_CHECK, Tried
+from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
 from rosterd.releases.routes import is_served
 from rosterd.releases.verdict import OUTCOMES, Verdict
 
@@ -21,7 +21,8 @@ def failed_rehearsal(results: Mapping[str, Tried]) -> str:
             remedy = "if that is intended, name another path in the label rosterd.check"
             return f"{_WORSE}: to the health check, {tried.statuses}; {remedy}"
         if tried.is_worse:
-            option = f"--closes {quote(tried.closes)}" if tried.closes else "--watch 0, and no such path to try"
+            unwatched = "--watch 0" if path == FRONT_PAGE else f"--watch 0, and do not try {path}"
+            option = f"--closes {quote(tried.closes)}" if tried.closes else unwatched
             return f"{_WORSE}: {tried.text or f'to GET {path}, {tried.statuses}'}\n{_KEEP} {option}"
     return ""
 

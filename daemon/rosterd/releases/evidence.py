@@ -7,10 +7,11 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from rosterd.releases.counters import NOTHING, Sample, total
+from rosterd.releases.counters import NOTHING, Sample, increases, total
 from rosterd.releases.routes import Answered, Retried, Route, Sent, event_in, is_error, is_served
 
 MAX_ROUTES: Final = 1000
+MAX_HISTORY: Final = 10_000
 MAX_WAITING: Final = 100
 NEARLY_ALL: Final = 0.8
 
@@ -41,6 +42,22 @@ def baseline_of(usual: Sample, lifetime: Sample) -> Sample:
         return usual
     part = min(1.0, MAX_LIFETIME / lifetime.total)
     return Sample(*(round(part * number) for number in lifetime))
+
+
+@dataclass(slots=True)
+class History:
+    """The counts of HAProxy's table of that name, added up over its workers, since each begins with an empty one."""
+
+    counts: dict[str, int] = field(default_factory=dict)
+    _pid: int | None = None
+    _table: Mapping[str, int] = field(default_factory=dict)
+
+    def note(self, pid: int, table: Mapping[str, int]) -> None:
+        for key, number in increases(self._table if pid == self._pid else {}, table).items():
+            self.counts[key] = self.counts.pop(key, 0) + number
+        for oldest in list(self.counts)[:-MAX_HISTORY]:
+            del self.counts[oldest]
+        self._pid, self._table = pid, table
 
 
 @dataclass(slots=True)

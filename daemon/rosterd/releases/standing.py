@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Final
 
 from rosterd.releases.switch import Phase, Switch
@@ -68,8 +67,3 @@ class Progress:
     services: tuple[str, ...]
     is_abandoned: bool
     verdict: Verdict
-
-    @property
-    def evidence(self) -> SimpleNamespace:
-        new, rescued = self.verdict.new, self.verdict.got.get("rescued", 0)
-        return SimpleNamespace(requests=new.total, errors=new.errors, refused=new.refusals, rescued=rescued)

@@ -18,6 +18,7 @@ from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_s
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from tests.support.seeds import seeds
 
 MAX_STEPS = 2000
 
@@ -253,7 +254,8 @@ def test_older_balancer_is_steered_by_tags():
     assert replace(deploy, step=Step.UNDO).wanted_states == undone
 
 
-@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(150))
 def test_no_sequence_of_failures_removes_the_last_serving_container(seed):
     """`World.remove` checks that. Once all is well again, one run leaves one version."""
     rng = random.Random(seed)  # noqa: S311  seeded

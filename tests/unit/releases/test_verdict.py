@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from rosterd.releases.counters import NOTHING, Sample
-from rosterd.releases.evidence import MAX_ROUTES, Evidence
+from rosterd.releases.evidence import MAX_HISTORY, MAX_ROUTES, Evidence, History
 from rosterd.releases.routes import LOOP, is_hashed_file
 from rosterd.releases.switch import Switch, mark_of
 from rosterd.releases.verdict import MAX_WATCH_S, MIN_WATCH_S, QUIET_WATCH_S, Verdict, judge
+from tests.support.seeds import seeds
 from tests.unit.releases.simulated_site import (
     GOOD,
     HANG,
@@ -24,9 +25,10 @@ from tests.unit.releases.simulated_site import (
 )
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize("site", SITES)
 def test_good_version_is_kept(site):
-    assert false_rollbacks(site, 1 if "busy" in site else 5) == []
+    assert false_rollbacks(site, len(seeds(10))) == []
 
 
 @pytest.mark.parametrize("rate", [0.5, 20])
@@ -130,6 +132,15 @@ def test_long_poll_is_no_hang(pace, is_worse):
     evidence.note_old(Sample(9, 0), {f"answered/2/200/{pace}/0/0/GET::00:/": 9}, {2})
     evidence.note_new(NOTHING, {"sent/GET::00:/": 9}, {1}, 0)
     assert [bool(judge(evidence, Switch("", "", "", ""), now).why_worse) for now in (9, 30)] == [False, is_worse]
+
+
+def test_history_outlasts_a_reload_and_is_bounded():
+    history = History()
+    for pid, count in (1, 3), (1, 5), (2, 6):
+        history.note(pid, {"key": count})
+    assert history.counts == {"key": 11}
+    history.note(3, dict.fromkeys(map(str, range(MAX_HISTORY)), 1))
+    assert "key" not in history.counts
 
 
 def test_memory_for_routes_is_bounded():

@@ -51,7 +51,7 @@ class CounterFeed:
         while True:
             wakeup.clear()
             began_at, interest, reading = self._clock(), follower.interest(took_s), None
-            if interest.services:
+            if interest.services or interest.tables:
                 with contextlib.suppress(ProxyError):  # the loop reports it
                     reading = await self.read(interest.services, interest.tables)
             await follower.take(reading)

@@ -15,6 +15,7 @@ from rosterd.reconcile.watches.deploy_watch import DeployWatch, Scene, services_
 from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases import deploy_query
 from rosterd.releases.counters import Reading
+from rosterd.releases.evidence import History
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, gravest, is_superseded
 from rosterd.releases.switch import NO_STEERING, ON_TRIAL, Phase, Side, Steering, Switch
@@ -28,6 +29,8 @@ FILE: Final = "deploys.json"
 TRIAL_EVERY_S: Final = 0.1
 """Writes cannot fall back, so each reading that comes sooner saves some."""
 COUNT_EVERY_S: Final = 1.0
+HISTORY_EVERY_S: Final = 30.0
+"""A reload loses what HAProxy has counted since the last reading."""
 
 LINGER_S: Final = 600.0
 """How long a deploy that is over keeps its entries in the map, for old workers and until a reload."""
@@ -55,6 +58,7 @@ class Deploys:
         self._writing = asyncio.Lock()
         self._watches: dict[str, DeployWatch] = {}
         self._told_abandoned: set[str] = set()
+        self._history, self._history_due_at = History(), 0.0
         try:
             self._watches = self._file.read() or {}
         except (OSError, ValueError) as error:
@@ -159,19 +163,30 @@ class Deploys:
 
     def interest(self, took_s: float, /) -> Interest:
         services = {service for each in self._running for service in each.counted_services}
-        if not self._running:
-            return Interest()
         now = self._clock()
+        tables = [TRIAL] if services else []
+        if self._is_history_due(now) or any(each.lacks_history for each in self._running):
+            tables.append(HISTORY)
+        if not self._running:
+            return Interest(tables=tables)
         is_trial = any(each.switch.phase in ON_TRIAL and not each.is_abandoned(now) for each in self._running)
-        tables = (TRIAL, HISTORY) if any(each.lacks_history for each in self._running) else (TRIAL,)
         # A crawler fills the table, and reading that must leave time for the rest.
         every_s = min(COUNT_EVERY_S, max(TRIAL_EVERY_S, 4 * took_s)) if is_trial else COUNT_EVERY_S
         return Interest(services, every_s, tables)
 
+    def _is_history_due(self, now: float) -> bool:
+        if now < self._history_due_at or not self._errors.usual:
+            return False
+        return self._around.scene().settings.proxy.deploy_fallback
+
     async def take(self, reading: Reading | None) -> None:
         now = self._clock()
+        if reading is not None and HISTORY in reading.tables:
+            self._history.note(reading.pid, reading.tables[HISTORY])
+            self._history_due_at = now + HISTORY_EVERY_S
+            reading = replace(reading, tables={**reading.tables, HISTORY: self._history.counts})
         for watch in self._running:
-            if reading is not None:
+            if reading is not None and reading.counters:
                 watch.count(reading, self._errors.usual, now)
             if reason := watch.why_worse(now):
                 watch.switch = replace(watch.switch, phase=Phase.UNDONE)
