@@ -53,7 +53,8 @@ def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
     if doubt := verdict.doubt or verdict.notes.get("unsettled"):
         yield f"not verified: too few requests to tell whether it is worse: {doubt}"
     elif pages or verdict.new.served:
-        judged = f"{verdict.new.total} request{'' if verdict.new.total == 1 else 's'}"
+        requests = sum(verdict.got.values())
+        judged = f"{requests} request{'' if requests == 1 else 's'}"
         yield f"not {_WORSE}: rehearsed {', '.join(pages) or 'no page'}, and judged {judged}"
     else:
         yield "not verified: too little traffic, and no page to rehearse: add --try PATH, or the label rosterd.try"
