@@ -94,4 +94,8 @@ def test_reloaded_firewall_is_repaired_or_reported(lab: Lab, edge: Host) -> None
     edge.run("iptables -N DOCKER")  # a restart of Docker before version 28 sets no policy
     until_status(edge, "FORWARD DROP")
     edge.run("iptables -X DOCKER; iptables -P FORWARD DROP")
+    until_status(edge, "own rules")
+    edge.restart_engine()
+    edge.run("./rosterd-host up")
+    until_served(lab, edge, 1)
     until_status(edge, None)

@@ -63,11 +63,11 @@ class Agent:
         self._refusals: list[listing.Problem] = []
         self._publish_applied: Callable[..., None] | None = None
         self._has_report = False
-        self._tables = firewall.Tables()
+        self._tables, self._docker_rules = firewall.Tables(), firewall.DockerRules()
         self._is_check_due = True
         self._has_exception = False
         self._problems: dict[str, str] = {}
-        self._warnings: dict[str, str] = {}  # unlike problems, they keep no request from a container
+        self._warnings: dict[str, str] = {}  # unlike problems, they do not fail `rosterd-host up`
         self._wake, self._members_changed = asyncio.Event(), asyncio.Event()
 
     async def run(self) -> None:
@@ -155,12 +155,12 @@ class Agent:
             self._has_exception = False
             self._wake.set()
         veths = [run.veth for run in self._inventory.runs.values()]
-        _note(self._warnings, "host.containers_exposed", await asyncio.to_thread(firewall.problem_of_docker, veths))
+        _note(self._warnings, "host.containers_exposed", await asyncio.to_thread(self._docker_rules.problem, veths))
         self._is_check_due = False
 
     def _check_peers(self) -> None:
         refusal = self._server.readers.problem(self._peers.addresses(peers.BALANCER), time.monotonic())
-        _note(self._problems, "host.balancer_refused", refusal)
+        _note(self._warnings, "host.balancer_refused", refusal)
         twins = peers.twin_problem(self._members, self._host.name, self._host.address)
         _note(self._warnings, "host.name_shared", twins)
 

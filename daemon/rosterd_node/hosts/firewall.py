@@ -142,15 +142,22 @@ def _listed_tables() -> str:
     return "".join(_output("nft", "list", "table", *table) for table in _OUR_TABLES)
 
 
-def problem_of_docker(veths: Iterable[str]) -> str:
-    """Return what is wrong with Docker's own rules for the containers at these interfaces; empty if nothing is."""
-    masters = (Path("/sys/class/net", veth, "master").resolve() for veth in veths)
-    bridges = [master.name for master in masters if master.exists()]
-    ruleset = _output("nft", "--stateless", "--terse", "list", "ruleset")
-    if not ruleset or not docker_rules.problem_of(ruleset, "", bridges):
-        return ""
-    # Only now, since asking the legacy variant loads its modules.
-    return docker_rules.problem_of(ruleset, _output("iptables-legacy", "-w", "-S"), bridges)
+class DockerRules:
+    """Docker's own rules in the kernel."""
+
+    def __init__(self) -> None:
+        self._were_seen = False
+
+    def problem(self, veths: Iterable[str]) -> str:
+        """Return what is wrong with them for the containers at these interfaces; empty if nothing is."""
+        masters = (Path("/sys/class/net", veth, "master").resolve() for veth in veths)
+        bridges = [master.name for master in masters if master.exists()]
+        ruleset = _output("nft", "--stateless", "--terse", "list", "ruleset")
+        self._were_seen |= docker_rules.are_in(ruleset)
+        if not ruleset or not docker_rules.problem_of(ruleset, "", bridges, were_seen=self._were_seen):
+            return ""
+        legacy = _output("iptables-legacy", "-w", "-S")  # only now, since this loads its modules
+        return docker_rules.problem_of(ruleset, legacy, bridges, were_seen=self._were_seen)
 
 
 def has_exception() -> bool:

@@ -158,8 +158,12 @@ def wait(options: argparse.Namespace) -> None:
 def _await_balancers() -> list[str]:
     """Return a warning for each balancer that does not read the list. One may be down, or serve no Docker hosts."""
     give_up_at = time.monotonic() + READ_WITHIN_S
-    while (awaited := _sound_status().awaited_balancers) and time.monotonic() < give_up_at:
+    while (status := _sound_status()).awaited_balancers and time.monotonic() < give_up_at:
+        for warning in status.warnings:
+            if readers.NOT_ADMITTED in warning:
+                raise HostError(warning)
         time.sleep(POLL_S)
+    awaited = status.awaited_balancers
     return [f"the balancer at {each} does not read the list of containers: {OPEN_PORTS}" for each in awaited]
 
 
@@ -197,6 +201,10 @@ def _why_not_ready(host: HostConfig, *, has_joined: bool) -> str:
         return "the agent's Serf does not respond: see `docker logs rosterd-agent`"
     if not status.has_report:
         return "the registrar does not report to the agent: see `docker logs rosterd-registrar`"
+    return _missing_member(host, status, has_joined=has_joined)
+
+
+def _missing_member(host: HostConfig, status: agent_client.Status, *, has_joined: bool) -> str:
     others = [each for each in status.balancers if split_endpoint(each, 0)[0] != host.address]
     if host.settings and len(others) == len(status.balancers):
         return "the balancer does not start: see `docker logs rosterd-balancer`"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd_node.hosts.docker_rules import GONE, UNFILTERED, problem_of
+from rosterd_node.hosts.docker_rules import GONE, REPLACED, UNFILTERED, problem_of
 from rosterd_node.hosts.peers import twin_problem
 from rosterd_node.hosts.readers import Readers
 from rosterd_node.membership import Member
@@ -34,6 +34,10 @@ def table(name, **chains):
 )
 def test_containers_are_exposed_unless_something_filters_forwarded_packets(ruleset, legacy, problem):
     assert problem_of(ruleset, legacy, ()) == problem
+
+
+def test_loss_of_dockers_rules_is_reported_beside_a_filter_of_the_operator():
+    assert problem_of(table("inet filter", forward=[DROPS]), "", (), were_seen=True) == REPLACED
 
 
 def test_network_that_dockers_rules_lack_is_named():
