@@ -62,7 +62,7 @@ compat: options = -n 5 $(K)
 
 e2e: ## Test the cluster in containers; installs and starts an engine where none answers
 e2e: level = e2e
-e2e: options = -n 2 --dist loadgroup $(E)
+e2e: options = -n 2 $(E)
 
 faults: ## Break everything around a balancer, and fuzz what it reads; some parts need root
 faults: level = faults

@@ -19,6 +19,7 @@ from uuid import uuid4
 
 import pytest
 import pytest_asyncio
+from xdist.scheduler import LoadFileScheduling
 
 from compose.containers.cluster import ContainerCluster
 from compose.containers.engine import Engine, answers
@@ -33,12 +34,19 @@ ENGINE_START_S = 300.0
 ENGINE_STOP_S = 300.0
 
 
+class LabsAndTheRest(LoadFileScheduling):
+    """Gives each lab to one worker. Files without a lab share the machine's ports, so all go to the same worker."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        path = super()._split_scope(nodeid)
+        has_lab = "needs_lab" in (self.config.rootpath / path).read_text(encoding="utf-8")
+        return path if has_lab else "the rest"
+
+
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Give each lab to one worker. Tests without a lab share the machine's ports, so all go to the same worker."""
-    for item in items:
-        group = item.path.stem if "shared_lab" in item.fixturenames else "machine"
-        item.add_marker(pytest.mark.xdist_group(group))
+def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LabsAndTheRest:
+    config.option.loadscopereorder = False  # the mark `minutes` decides what begins
+    return LabsAndTheRest(config, log)
 
 
 @pytest.hookimpl(wrapper=True)
