@@ -18,12 +18,13 @@ from tests.e2e.hosts import Host
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
 from tests.e2e.lab import Lab, needs_lab
 from tests.e2e.quick_start import failed
-from tests.e2e.readme import containers, rosterd, until_served, write_project
+from tests.e2e.readme import PYTHON, containers, rosterd, until_served, write_project
 from tests.support.polling import until
 
 pytestmark = needs_lab
 
 READS_AND_WRITES = ("GET", "GET", "POST")
+MIGRATE = {"image": "my-app", "command": [*PYTHON, "open('/data/runs', 'a').write('x')"], "volumes": [".:/data"]}
 
 
 @pytest.fixture
@@ -93,7 +94,8 @@ def test_deploy_with_other_compose(lab: Lab, web: Host, other_compose: tuple[str
 
 def deploy_broken_and_good(lab: Lab, web: Host, site: str, compose: str, script: str) -> None:
     """A version that fails its check gets no request and is removed; a good one replaces the old containers."""
-    write_project(web, site, {"app": app(site)})
+    after_migration = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+    write_project(web, site, {"app": app(site) | after_migration, "migrate": MIGRATE})
     web.run(f"cd {site}; {compose} up -d --scale app=2")
     until_served(lab, web, 2, site)
     old = containers(web, site)
@@ -107,6 +109,7 @@ def deploy_broken_and_good(lab: Lab, web: Host, site: str, compose: str, script:
         assert not set(containers(web, site)) & set(old)
         until_served(lab, web, 2, site, version="2")
     assert failed(responses) == []
+    assert (web.home / site / "runs").read_text() == "xxx", "one migration for the start, and one for each deploy"
 
 
 @needs_pebble
