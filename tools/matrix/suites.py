@@ -28,6 +28,7 @@ SUITES: Final = (
             f"{_CONTRACT}/test_proxy_contract.py",
             f"{_CONTRACT}/test_render_contract.py",
             f"{_CONTRACT}/test_runtime_contract.py",
+            f"{_INTEGRATION}/test_address_families.py",
         ),
         "what rosterd relies on at HAProxy's sockets and in its file",
     ),
