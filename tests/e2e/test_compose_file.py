@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import socket
 import time
@@ -39,8 +40,16 @@ def image(images: None) -> str:  # noqa: ARG001  it takes Python from one of the
 def shop(request: pytest.FixtureRequest, image: str, tmp_path: Path) -> Iterator[QuickStart]:
     file = getattr(request, "param", COMPOSE_FILE)
     made = QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command, file)
+    mount_own_engine(made.folder / "compose.yaml")
     yield made
     made.remove_all()
+
+
+def mount_own_engine(file: Path) -> None:
+    """With DOCKER_HOST, the usual socket would lead the registrar to another engine than the test's."""
+    scheme, _, path = os.environ.get("DOCKER_HOST", "").partition("://")
+    if scheme == "unix":
+        file.write_text(file.read_text().replace("/var/run/docker.sock:", f"{path}:"))
 
 
 async def until(condition, what: str) -> None:
