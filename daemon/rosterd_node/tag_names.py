@@ -64,16 +64,20 @@ def suggests_login(tag: str) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def protection_in_label(key: str) -> str:
+def protection_in_label(key: str, value: str) -> str:
     """Return the protection that any part of the label `rosterd.KEY` nearly names; `LOGIN_WORD` for one like `auth`.
 
     This is wider than for a tag, since no other program has such a label.
     """
     words = key.split(".")
-    if words[0] in ("port", "weight", "state", "service", REGISTRAR) or words[-1] in LISTS:
+    if words[0] in ("port", "weight", "state", REGISTRAR) or words[-1] in LISTS:
         return ""  # the other words name a service or a site
+    if words[0] == "service" and switch(value) is not None:
+        return ""
     for word in (key, *reversed(words)):
-        if protection := protection_named(word) or _with_one_wrong_letter(_letters(word)):
+        protection = protection_named(word) or _with_one_wrong_letter(_letters(word))
+        allows_something_else = protection == ALLOW and word != key and not has_address(value)  # cors.allow.origin
+        if protection and not allows_something_else:
             return protection
     return LOGIN_WORD if any(map(suggests_login, (key, *words))) else ""
 

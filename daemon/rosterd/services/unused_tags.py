@@ -113,7 +113,7 @@ class _Judge:
     def _of_near_misses(self, site: _Site, services: Sequence[ServiceSettings]) -> Iterator[UnusedTag]:
         """Yield a bar for each label that nearly asks for a protection which a service lacks."""
         for tag, value in sorted(site.tags.items()):
-            written, key = site.prefix + tag, protection_in_label(tag)
+            written, key = site.prefix + tag, protection_in_label(tag, value)
             if tag.startswith(MISSPELT):
                 remedy = right_label(tag.removeprefix(MISSPELT))
                 yield from (_bar(value, service, remedy) for service in services)
@@ -332,7 +332,9 @@ def _suspect(entry: Entry | None) -> Member | None:
     if entry is None or not isinstance(entry.subject, Member) or entry.subject.role == BALANCER:
         return None
     tags = entry.subject.tags
-    has_near_miss = REGISTRAR in tags and any(protection_in_label(tag) or tag.startswith(MISSPELT) for tag in tags)
+    has_near_miss = REGISTRAR in tags and any(
+        protection_in_label(tag, tags[tag]) or tag.startswith(MISSPELT) for tag in tags
+    )
     return entry.subject if has_near_miss or any(map(_resembled, tags)) else None
 
 

@@ -92,14 +92,15 @@ def _of_label(container: str, key: str, labels: Mapping[str, str], sites: Collec
     label = quoted(PREFIX + key)
     site, rest = split_tag(key)
     meaning = rest if site in sites else key
-    is_known = rest in OF_SITE if site in sites else key in KNOWN or key.startswith(FOR_ONE_SERVICE)
+    is_known = rest in OF_SITE if site in sites else key in KNOWN
+    is_known |= key.startswith(FOR_ONE_SERVICE) and not protection_in_label(key, labels[key])
     needs_main_site = key in declaration.TAGS or (site and rest in LISTS)
     if needs_main_site and not declaration.declares(labels):
         reason = f"label {PREFIX}{key} counts only beside {PREFIX}hosts or {PREFIX}paths: add one, or remove it"
         yield Finding("label.unused", "warning", container, reason)
     elif is_known:
         return
-    elif (protection := protection_in_label(meaning)) and is_on(labels[key]):
+    elif (protection := protection_in_label(meaning, labels[key])) and is_on(labels[key]):
         needed = "a password or a login" if protection == LOGIN_WORD else f"that {protection}"
         reason = (
             f"label {label} protects nothing, and the whole cluster can read it. Unless its service has {needed}, the "

@@ -107,7 +107,7 @@ def misprefixed_protections(container: Container) -> dict[str, str]:
     for label, value in sorted(container.labels.items()):
         key = "" if label.startswith(PREFIX) else _after_near_prefix(label)
         is_also_right = container.labels.get(PREFIX + key) == value
-        if (protection := protection_in_label(key)) and (not value or is_on(value)) and not is_also_right:
+        if (protection := protection_in_label(key, value)) and (not value or is_on(value)) and not is_also_right:
             found[label] = protection
     return found
 
@@ -157,7 +157,7 @@ def _value(key: str, value: str, sites: Collection[str]) -> str:
         remedy = f"use {VALUE_RULE}"
     else:
         return valid
-    if meaning not in declaration.TAGS and (protection := protection_in_label(re.split(r"[\s:]", meaning)[0])):
+    if meaning not in declaration.TAGS and (protection := protection_in_label(re.split(r"[\s:]", meaning)[0], value)):
         # The value may be a password, and the status shows this text.
         raise LabelError(f"label {quoted(PREFIX + key)} protects nothing: {right_label(protection)}")
     raise LabelError(f"label {quoted(PREFIX + key)} with the value {quoted(value)}: {remedy}")

@@ -36,6 +36,7 @@ NEAR_MISSES = {
     "rosterd.allow=": """
         rosterd.alow=office rosterd.allov=10.0.0.0/8 rosterd.allow.0=10.0.0.1 rosterd.ipallowlist.sourcerange=::1
         Rosterd.allow=10.0.0.0/8,::1 rosterd/allow=::1 rostered.admin.allow=::1 rosterd_alow=::1
+        rosterd.service.allow=::1
     """,
 }
 
@@ -51,6 +52,8 @@ def test_near_miss_of_a_protection_closes_the_site_and_names_the_right_label():
 def test_other_labels_close_nothing():
     for label in (
         "rosterd.roles=a",
+        "rosterd.service.auth=yes",
+        "rosterd.cors.allow.origin=a.test",
         "rosterd.auth=false",
         "rosterd.port.auth=81",
         "rosterd.auth.hosts=b.test",
