@@ -141,7 +141,9 @@ def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: Server
         return next((each.text for each in stages if each.service == service.name and not each.holds), "not added yet")
     if stat.status.startswith("MAINT"):
         member = report.table.entries[name].subject
-        is_drained = isinstance(member, Member) and member.tags_for(service.name).state is AdminState.DRAIN
+        is_drained = (
+            isinstance(member, Member) and member.tags_for(service.name, service.declared_as).state is AdminState.DRAIN
+        )
         # With cookies a drain is maintenance, in which no check runs; the server awaits one when the drain ends.
         return "" if is_drained and service.sticky == "cookie" else "in maintenance"
     running = _running(report, service.name, name)

@@ -117,19 +117,20 @@ class Member:
     service_tags: Mapping[str, ServiceTags] = field(default_factory=dict)
     is_listed: bool = False
 
-    def tags_for(self, service: str) -> ServiceTags:
-        """Return the values for one service: its own tags take precedence over the plain ones.
+    def tags_for(self, *names: str) -> ServiceTags:
+        """Return the values for one service: the tags for its names take precedence, in order, over the plain ones.
 
         Of two states the more restrictive counts: a drained node drains in all services.
         """
-        own = self.service_tags.get(service)
-        if own is None:
-            return ServiceTags(self.port, self.weight, self.state)
-        return ServiceTags(
-            self.port if own.port is None else own.port,
-            self.weight if own.weight is None else own.weight,
-            _further_out(own.state, self.state),
-        )
+        tags = ServiceTags(self.port, self.weight, self.state)
+        for name in reversed(names):
+            if own := self.service_tags.get(name):
+                tags = ServiceTags(
+                    tags.port if own.port is None else own.port,
+                    tags.weight if own.weight is None else own.weight,
+                    _further_out(own.state, tags.state),
+                )
+        return tags
 
     def stray_states(self, services: Container[str]) -> list[str]:
         """Return the `state.NAME=STATE` tags that have no effect because NAME is not a service, as after a rename."""

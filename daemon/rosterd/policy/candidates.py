@@ -192,7 +192,7 @@ def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, l
         case Quarantined():
             state = subject.state_for(service.name)
         case Member() if service.matches(subject.tags):
-            state = subject.tags_for(service.name).state
+            state = subject.tags_for(service.name, service.declared_as).state
     line = _with_tags(line, subject, service)
     is_same = state is AdminState.READY or (line.weight, line.state) == (0, state)
     return line if is_same else replace(line, weight=0, state=state)
@@ -215,7 +215,7 @@ def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | Non
 
 def _line(member: Member, service: ServiceSettings, line: Server | None, ports: Ports) -> Server:
     """Return the server line that the member's tags give; the same object if nothing has changed."""
-    tags = member.tags_for(service.name)
+    tags = member.tags_for(service.name, service.declared_as)
     port, shown = ports.port_of(member, service), template_tags(member.tags, service.tags)
     values = member.address, port, _weight(tags, service), tags.state, shown
     if line is None:

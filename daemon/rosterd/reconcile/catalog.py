@@ -7,7 +7,7 @@ rejected. A candidate sees the same claims under its own settings, but only the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Literal
@@ -31,7 +31,7 @@ from rosterd.services.declarers import Declarers, Demand
 from rosterd.services.handovers import Handover, handed_over, possible_handovers, with_history
 from rosterd.services.keys import tag_keys, word_of
 from rosterd.services.liveness import only_connecting
-from rosterd.services.parts import divide, parts_of
+from rosterd.services.parts import divide, parts_of, with_shared_maintenance
 from rosterd.services.permits import Permits
 from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.spec import ServiceSettings
@@ -57,6 +57,7 @@ class _Settled:
     claims: Claims | None = None
     demands: Mapping[str, Demand] | None = None
     expires_at: float | None = None
+    closed: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, revision: ConfigRevision) -> _Settled:
@@ -109,6 +110,8 @@ class Catalog:
         self._rollout, self._file, self._canaries, self._steps = rollout, file, canaries, steps
         self.unauthorized = frozenset[str]()
         """An input, which `unauthorized_checks` owns."""
+        self.in_maintenance = frozenset[str]()
+        """An input, which `daemon/maintenance` owns."""
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         self._errors: frozenset[ServiceError] = frozenset()
@@ -146,13 +149,15 @@ class Catalog:
     def note_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
         self.claims = with_history(self.claims, served, answering)
 
-    def heirs(self, members: Table, closed: Container[str]) -> dict[Handover, Heir]:
+    def heirs(self, members: Table) -> dict[Handover, Heir]:
         """Return the handovers that the last update allows, each with what has to pass a health check first."""
         known = self._settled[0]
         if known.permits is None or not known.settlement.bids or known.settlement.claims is not self.claims:
             return {}
         heirs = {}
-        for handover in possible_handovers(known.settlement, removed_services(members, self.claims, DELETED), closed):
+        for handover in possible_handovers(
+            known.settlement, removed_services(members, self.claims, DELETED), known.closed
+        ):
             bid = handover.bid
             service = known.permits.service(bid.offer.role, bid.request)
             if isinstance(service, ServiceSettings):
@@ -178,6 +183,7 @@ class Catalog:
             table = ServiceTable.of(configured, *self._declared(each, now))
             table = _without_unprotected(table, each.tags, members, served)
             table = without_futile_waits(table, members, each.settlement.claims, now)
+            table = with_shared_maintenance(table, each.settlement.claims, self.in_maintenance)
             if each.revision.settings.proxy.check_after_401 == "connect":
                 table = only_connecting(table, self.unauthorized)
             if (table := withholding(table, self._canaries.withheld(configured))) != each.revision.table:
@@ -189,8 +195,11 @@ class Catalog:
             return
         claims, demands = self.claims, self._declarers.demands
         is_due = known.expires_at is not None and now >= known.expires_at
-        if is_due or known.claims is not claims or known.demands is not demands:
-            known.settlement = settle(*divide(claims, demands, known.permits), known.permits, now, known.settlement)
+        if is_due or known.claims is not claims or known.demands is not demands or known.closed != self.in_maintenance:
+            known.closed = self.in_maintenance
+            known.settlement = settle(
+                *divide(claims, demands, known.permits, known.closed), known.permits, now, known.settlement
+            )
             known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
         yield known.settlement.source(known.permits, self._declarers)
 

@@ -308,9 +308,10 @@ class Reconciler:
         """Return whether the services have changed."""
         catalog, members, served = self.catalog, self.membership.table, self.decider.served
         catalog.unauthorized = self.unauthorized.services
+        catalog.in_maintenance = self.decider.in_maintenance
         catalog.note_health(served, self.haproxy.answering)
         has_changed = await catalog.update(members, served, now)
-        while handover := self.heirs.first_passed(catalog.heirs(members, self.decider.in_maintenance)):
+        while handover := self.heirs.first_passed(catalog.heirs(members)):
             catalog.hand_over(handover)
             has_changed |= await catalog.update(members, served, now)
         return has_changed

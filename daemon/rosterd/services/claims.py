@@ -332,7 +332,8 @@ class _Turn:
             return request
         routes = tuple(route for route in request.routes if route in share.routes)
         target = next((route for route in request.routes if route.host == request.redirects.to), None)
-        return replace(request, routes=routes, redirects=request.redirects if target in routes else NO_REDIRECTS)
+        names = tuple(name for name in request.redirects.names if target in routes and name not in share.other_hosts)
+        return replace(request, routes=routes, redirects=Redirects(names, request.redirects.to))
 
     def _free_part(self, role: str, offer: Offer, request: Request, share: Share) -> Request:
         """Return the request without what other roles own, and object to the first of that."""

@@ -47,6 +47,8 @@ class Share:
     places: frozenset[str] = frozenset()
     routes: frozenset[Route] | None = None
     strangers: frozenset[str] = frozenset()
+    other_hosts: frozenset[str] = frozenset()
+    """The other services of the role serve these names, so it does not redirect them."""
 
 
 WHOLE = Share()

@@ -13,10 +13,13 @@ from dataclasses import dataclass, replace
 from itertools import chain, count
 from typing import Final
 
+from rosterd.model.memo import once_for_each
 from rosterd.services.claims import Claims, StoredClaim
 from rosterd.services.declarers import NO_DEMAND, Demand, Invalid, Origin, Share
 from rosterd.services.permits import Permits, Request
 from rosterd.services.routes import Route
+from rosterd.services.spec import ServiceSettings
+from rosterd.services.table import ServiceTable
 from rosterd_node.tags import NAME
 
 _MAX_ROLE: Final = 38
@@ -53,17 +56,44 @@ def parts_of(claims: Claims) -> dict[str, str]:
     return {name: claim.part_of for name, claim in claims.items() if claim.part_of}
 
 
-def divide(claims: Claims, demands: Mapping[str, Demand], permits: Permits) -> tuple[Claims, Mapping[str, Demand]]:
-    """Return the claims and the demands by service, for `settle`."""
-    division = _Division(claims, demands, permits)
+def divide(
+    claims: Claims, demands: Mapping[str, Demand], permits: Permits, closed: Collection[str] = ()
+) -> tuple[Claims, Mapping[str, Demand]]:
+    """Return the claims and the demands by service, for `settle`. The `closed` services are in maintenance."""
+    division = _Division(claims, demands, permits, closed)
     parts = parts_of(claims)
     for role in sorted(demands.keys() - parts.keys()):
         division.divide(role, sorted(name for name, of in parts.items() if of == role))
     return division.claims, division.demands
 
 
+def with_shared_maintenance(table: ServiceTable, claims: Claims, closed: Collection[str]) -> ServiceTable:
+    """Return the table in which a part is closed too if its containers also serve a closed service of its role."""
+    places = {
+        (claims[name].part_of or name, place) for name in closed if name in claims for place in claims[name].places
+    }
+    if not places:
+        return table
+
+    def settled(service: ServiceSettings) -> ServiceSettings:
+        claim = claims.get(service.name)
+        if claim and service.name not in closed and any((claim.part_of, place) in places for place in claim.places):
+            return _in_maintenance(service)
+        return service
+
+    return ServiceTable(tuple(replace(each, services=tuple(map(settled, each.services))) for each in table.sources))
+
+
+@once_for_each
+def _in_maintenance(service: ServiceSettings) -> ServiceSettings:
+    return service.model_copy(update={"maintenance": True})
+
+
 class _Division:
-    def __init__(self, claims: Claims, demands: Mapping[str, Demand], permits: Permits) -> None:
+    def __init__(
+        self, claims: Claims, demands: Mapping[str, Demand], permits: Permits, closed: Collection[str]
+    ) -> None:
+        self._closed = closed
         self.claims, self.demands, self._permits = dict(claims), dict(demands), permits
 
     def divide(self, role: str, parts: Sequence[str]) -> None:
@@ -73,7 +103,7 @@ class _Division:
         named = self._named(role, parts, sites, present)
         for name in parts:
             if name not in named:
-                named |= _kept_apart(name, self.claims[name], named)
+                named |= _kept_apart(name, self.claims[name], named, is_closed=name in self._closed)
             if name not in named and self.claims[name].places <= present:
                 del self.claims[name]  # its containers declare other routes now
         services = {role, *named, *(name for name in parts if name in self.claims)}
@@ -110,19 +140,22 @@ class _Division:
         own_names = {each.names for each in whole.origins if name in (_services_of(each, named) or [role])}
         offers = frozenset(each.offer for each in whole.origins if each.names in own_names)
         strangers = frozenset(each.names for each in whole.origins) - own_names
-        share = Share(part_of="" if name == role else role, strangers=strangers)
+        elsewhere = {route for other, site in named.items() if other != name for route in site.routes}
+        other_hosts = frozenset(route.host for route in elsewhere)
+        share = Share(part_of="" if name == role else role, strangers=strangers, other_hosts=other_hosts)
         if site := named.get(name):
             share = replace(share, places=site.places, routes=site.routes)
-            self._give_up(name, {route for other in named.values() if other is not site for route in other.routes})
+        if (claim := self.claims.get(name)) and (site or not claim.places):
+            self.claims[name] = _without(claim, elsewhere, other_hosts)
         demand, foreign = self.demands.get(name, NO_DEMAND), whole.offers - offers
         offers |= demand.offers - foreign
         self.demands[name] = replace(demand, offers=offers, served=demand.served - foreign, share=share)
 
-    def _give_up(self, name: str, routes: Collection[Route]) -> None:
-        """A service would otherwise keep these for as long as one of its members is not known."""
-        claim = self.claims.get(name)
-        if claim is not None and any(route in routes for route in claim.routes):
-            self.claims[name] = replace(claim, routes=tuple(route for route in claim.routes if route not in routes))
+
+def _without(claim: StoredClaim, routes: Collection[Route], hosts: Collection[str]) -> StoredClaim:
+    """A service would otherwise keep these for as long as one of its members is not known."""
+    redirects = claim.redirects._replace(names=tuple(name for name in claim.redirects.names if name not in hosts))
+    return replace(claim, routes=tuple(route for route in claim.routes if route not in routes), redirects=redirects)
 
 
 def _sites_of(origins: Collection[Origin], permits: Permits) -> list[_Site]:
@@ -141,23 +174,29 @@ def _sites_of(origins: Collection[Origin], permits: Permits) -> list[_Site]:
 
 def _continuation(claim: StoredClaim, sites: Sequence[_Site], present: Collection[str]) -> _Site | None:
     """Return the site with the oldest route of a service; or else the one that has replaced it in all its places."""
+    if not claim.places and not any(claim.routes[0] in site.routes for site in sites):
+        # 0.4.0 has stored it, and may have merged the sites of several hosts. Machines are one site in any case.
+        return next((site for site in sites if "" in site.places), None)
     if with_its_routes := [site for site in sites if not site.routes.isdisjoint(claim.routes)]:
         widest = _widest(with_its_routes)
         return next(site for route in claim.routes for site in widest if route in site.routes)
-    if not claim.places:  # 0.4.0 has stored it
-        return next(iter(sites), None)
     if claim.places.issubset(present):
         return next((site for site in sites if site.places & claim.places), None)
     return None
 
 
-def _kept_apart(part: str, claim: StoredClaim, named: Mapping[str, _Site]) -> dict[str, _Site]:
-    """While a deploy brings the routes of a part to further places, the old version there must not get them."""
+def _kept_apart(part: str, claim: StoredClaim, named: Mapping[str, _Site], *, is_closed: bool) -> dict[str, _Site]:
+    """Return a part and the rest of the site that has its routes now; nothing if the two may become one service.
+
+    They may once further places have adopted these routes. It is not enough that those places are down, or that a
+    deploy has begun there.
+    """
     for name, site in named.items():
-        own = site.only(claim.routes)
+        own, rest = site.only(claim.routes), site.only(site.routes.difference(claim.routes))
         lacking = {each.place for each in site.origins - own.origins}
-        if lacking and lacking != site.places:
-            return {part: own, name: site.only(site.routes - own.routes)}
+        is_being_adopted = bool(lacking) and lacking != site.places
+        if own.routes and rest.routes and (is_closed or is_being_adopted or site.places <= claim.places):
+            return {part: replace(own, places=claim.places), name: rest}
     return {}
 
 

@@ -241,7 +241,7 @@ def _kind_of(name: str, facts: Facts, panic_mode: PanicMode, ramp: Ramp) -> _Kin
     tag, zone, capacity = service.prefer or "", "", 0
     member = entry.subject if facts.zone and entry is not None and entry.status in _IN_ZONE else None
     if isinstance(member, Member) and service.matches(member.tags):
-        weight = member.tags_for(service.name).weight
+        weight = member.tags_for(service.name, service.declared_as).weight
         zone, capacity = member.tags.get(tag, ""), service.weight if weight is None else weight
     if server is None:
         return _Kind(zone, capacity) if capacity else None

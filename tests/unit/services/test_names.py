@@ -10,7 +10,7 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim, settle
 from rosterd.services.declarers import Declarers
 from rosterd.services.handovers import handed_over, possible_handovers, with_history
-from rosterd.services.parts import divide, parts_of
+from rosterd.services.parts import divide, parts_of, with_shared_maintenance
 from rosterd.services.permits import Permits
 from rosterd.services.removals import removed_services
 from rosterd.services.routes import Route
@@ -51,7 +51,7 @@ class Cluster:
 
     def _pass(self):
         self.declarers.follow(self.members, self.served, self.claims, parts_of(self.claims))
-        settlement = settle(*divide(self.claims, self.declarers.demands, PERMITS), PERMITS, 0.0)
+        settlement = settle(*divide(self.claims, self.declarers.demands, PERMITS, self.closed), PERMITS, 0.0)
         self.table = table = ServiceTable.of((), settlement.source(PERMITS, self.declarers))
         answering = {
             (service.name, member.name): "deaf" not in member.tags
@@ -123,6 +123,36 @@ def test_name_in_use_does_not_reach_the_old_version_of_a_host_that_adopts_it():
     cluster = Cluster().run(1, old=app("shop")).run(2, both=app("shop,beta"))
     assert cluster.run(1, old=app("shop"), new=app("shop,beta")).reached("beta") == {"both", "new"}
     assert cluster.run(1, new=app("shop,beta")).owners == {"shop": "shop-app", "beta": "shop-app"}
+
+
+def test_name_of_one_replica_stays_reserved_while_both_reboot():
+    cluster = Cluster().run(2, one=app("shop")).run(1, both=app("shop,www"))
+    before = cluster.owners
+    assert cluster.run(2, crashed=["shop-app"]).run(1, crashed=["shop-app"]).run(2, one=app("shop")).owners == before
+
+
+def test_earlier_site_keeps_the_name_although_it_is_down_during_the_upgrade():
+    merged = {"shop-app": StoredClaim((Route("shop", ""), Route("staging", "")))}
+    cluster = Cluster(merged).run(1, trial=app("staging"))
+    assert cluster.owners == cluster.run(2, live=app("shop")).owners == TWO_SITES
+
+
+def test_name_and_redirect_are_swapped_host_by_host():
+    old, new = app("www", redirect_from="apex"), app("apex", redirect_from="www")
+    cluster = Cluster().run(1, old=old).run(2, old=old)
+    for host in (1, 2):
+        assert cluster.run(host, old=old, new=new).reached("apex") == {"new"}
+        assert not cluster.table.errors
+        cluster.run(host, new=new)
+    assert [(each.name, each.redirect_from) for each in cluster.table.services] == [("shop-app", ("www",))]
+
+
+def test_maintenance_stays_with_a_name_and_spares_another_site():
+    cluster = two_sites().run(3, both=app("shop,www"))
+    table = with_shared_maintenance(cluster.table, cluster.claims, ["shop-app"])
+    assert [each.hosts for each in table.services if each.maintenance] == [("www",)]
+    cluster.closed = [cluster.owners["www"]]
+    assert cluster.run(2, live=app("shop,www")).owners["www"] in cluster.closed
 
 
 def test_further_site_of_a_part_has_its_port():
