@@ -461,9 +461,13 @@ def has_ended(pid_file: Path) -> bool:
 async def test_check_that_hangs_is_killed_with_its_children(tmp_path: Path) -> None:
     """The deadline holds although a child of the program keeps its output open."""
     hanging = script(tmp_path / "hanging", f"sleep 600 & echo $! > {tmp_path}/child; wait")
-    with pytest.raises(ProxyBinaryError, match=r"did not end within 0\.5 s and was killed"):
-        await asyncio.wait_for(check(hanging, tmp_path / "haproxy.cfg", deadline_s=0.5), WITHIN_S)
-    await until(lambda: has_ended(tmp_path / "child"))
+    child = tmp_path / "child"
+    child.touch()
+    async with asyncio.timeout(WITHIN_S):
+        while not child.read_text():  # on a busy machine, the program can be killed before it has a child
+            with pytest.raises(ProxyBinaryError, match=r"did not end within 0\.5 s and was killed"):
+                await check(hanging, tmp_path / "haproxy.cfg", deadline_s=0.5)
+    await until(lambda: has_ended(child))
 
 
 @pytest.mark.parametrize("turns", range(8))

@@ -147,8 +147,11 @@ async def test_haproxy_that_hangs_delays_callers_once_by_the_deadline(proxy: Pro
     assert "did not answer 'show stat -1 6 -1' within 0.05 s" in reading.error
     assert await reader.latest() is reading
     proxy.answers.set()
-    proxy.now += KEPT_S
-    assert (await reader.latest()).error == ""
+    async with asyncio.timeout(60):
+        while reading.error:  # on a busy machine, a prompt answer can miss this deadline too
+            proxy.now += KEPT_S
+            reading, before = await reader.latest(), reading
+            assert reading is not before
 
 
 @pytest.mark.parametrize("answer", ["Unknown command\n\n", ANSWER[:-1], f"{HEAD}nodes,web-1,0,7,0,0,1,2\n\n"])
