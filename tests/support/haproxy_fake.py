@@ -207,6 +207,7 @@ class HAProxyFake:
         else:
             whole = {
                 "show info;show servers state": self._observation,
+                "show backend": lambda: "# name\nnodes\n\n",
                 "show proc": self._processes,
                 "reload": self._reload,
             }[question]()
