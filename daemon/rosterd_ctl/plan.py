@@ -274,7 +274,7 @@ class _Planner:
                 for mount, placed in zip(service.mounts, self._wanted.mounts(service, host), strict=True):
                     where = f"{placed.source} on {host.name}"
                     if mount.storage is Storage.DATA and service in created:
-                        yield f"the data in {mount.source} is at {where}"
+                        yield f"the folder {mount.source!r} is data, and lies at {where}"
                     elif mount.storage is Storage.SEEDED and placed.source != shipped_path(self._project.name, mount):
                         yield f"{mount.source} is not sent, since an app may have written {where}: to send it, add :ro"
 

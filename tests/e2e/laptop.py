@@ -1,0 +1,147 @@
+"""A machine of a lab with `rosterctl`, which reaches the other hosts over real ssh."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+
+from tests.e2e.hosts import Host, run
+from tests.e2e.lab import Lab
+from tests.e2e.quick_start import build
+
+PROJECTS = Path(__file__).with_name("projects")
+WITHIN_S = 400
+
+
+def base_images() -> dict[str, str]:
+    """Return rosterd's images and those that the projects build on, for `Lab.add`."""
+    django, postgres = (
+        build(f"rosterd-test-{each}", "--target", each, str(PROJECTS)) for each in ("django", "postgres")
+    )
+    return {"django": django, "postgres:17": postgres} | {
+        each: each for each in ("rosterd-balancer", "rosterd-registrar")
+    }
+
+
+class Laptop:
+    def __init__(self, lab: Lab, images: dict[str, str], **options: bool) -> None:
+        self.host = lab.add("laptop", images, **options)
+        self.home, self._tools = self.host.home, self.host.folder / "tools"
+        self._tools.mkdir()
+        run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self._tools / "key"))
+        (self._tools / "config").write_text(
+            f"IdentityFile {self._tools}/key\nUserKnownHostsFile {self._tools}/known\nStrictHostKeyChecking no\n"
+        )
+        # ssh finds its configuration by the user, and not by HOME.
+        programs = {
+            "ssh": f"{shutil.which('ssh')} -F {self._tools}/config",
+            "rosterctl": f"{sys.executable} -m rosterd_ctl",
+        }
+        for name, command in programs.items():
+            (self._tools / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+            (self._tools / name).chmod(0o755)
+
+    def open_ssh(self, host: Host, *, forwards: bool = True) -> None:
+        """Start sshd on a host, also after its reboot."""
+        options = f"-oAuthorizedKeysFile={self._tools}/key.pub -oStrictModes=no -oUsePAM=yes"
+        options += f" -oDisableForwarding={'no' if forwards else 'yes'} -oSetEnv=HOME={host.home}"
+        host.run(
+            f"mkdir -p /run/sshd; /usr/sbin/sshd -f /dev/null -h {self._tools}/key -E {host.folder}/sshd {options}"
+        )
+        with (self._tools / "config").open("a") as config:
+            config.write(f"Host {host.name}\n  HostName {host.address}\n")
+
+    def check_out(self, project: str, folder: str, version: str = "1") -> Checkout:
+        checkout = Checkout(self, shutil.copytree(PROJECTS / project, self.home / folder))
+        checkout.write("VERSION", version)
+        return checkout
+
+    def command(self, script: str) -> list[str]:
+        return [
+            *self.host.inside,
+            "env",
+            "-u",
+            "DOCKER_HOST",
+            f"PATH={self._tools}:{os.environ['PATH']}",
+            "sh",
+            "-ec",
+            script,
+        ]
+
+
+class Checkout:
+    def __init__(self, laptop: Laptop, folder: Path) -> None:
+        self._laptop, self.folder = laptop, folder
+
+    def write(self, name: str, text: str) -> None:
+        (self.folder / name).parent.mkdir(exist_ok=True)
+        (self.folder / name).write_text(text)
+
+    def edit(self, old: str, new: str) -> None:
+        text = (self.folder / "compose.yaml").read_text()
+        assert old in text
+        self.write("compose.yaml", text.replace(old, new))
+
+    def run(self, arguments: str, exit_code: int = 0, text: str = "") -> str:
+        """Run `rosterctl`, and return all that it has printed."""
+        with self._started(arguments) as process:
+            output, _ = process.communicate(text, WITHIN_S)
+        print(f"$ rosterctl {arguments}\n{output}")  # noqa: T201  shown if the test fails
+        assert process.returncode == exit_code
+        assert "Traceback (most recent call last):\n  File" not in output
+        return output
+
+    @contextmanager
+    def at(self, arguments: str, words: str):
+        """Yield the process of `rosterctl` once it has printed these words, and then await its end."""
+        with self._started(arguments) as process:
+            output = ""
+            while words not in output:
+                line = process.stdout.readline()
+                assert line, output
+                output += line
+            yield psutil.Process(process.pid).children()[0]
+            print(f"$ rosterctl {arguments}\n{output}{process.communicate(timeout=WITHIN_S)[0]}")  # noqa: T201
+
+    def outcomes(self) -> list[str]:
+        return [each["outcome"] for each in json.loads(self.run("history --json"))["releases"]]
+
+    @contextmanager
+    def _started(self, arguments: str):
+        # A test that runs in the background of a shell has inherited an ignored SIGINT.
+        script = f"cd {shlex.quote(str(self.folder))}; exec env --default-signal rosterctl {arguments} 2>&1"
+        with subprocess.Popen(
+            self._laptop.command(script), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+
+def logins(host: Host) -> int:
+    return (host.folder / "sshd").read_text().count("Accepted publickey")
+
+
+def connect_by_wireguard(first: Host, second: Host, config: str) -> None:
+    """Give two hosts the addresses 10.8.0.1 and 10.8.0.2 in their namespaces. `config` is that of the first."""
+    public = {host: host.run("umask 77; wg genkey | tee private | wg pubkey").strip() for host in (first, second)}
+    exchanged = config.replace(".1/24", ".2/24").replace(".2/32", ".1/32")
+    for host, other, text in ((first, second, config), (second, first, exchanged)):
+        filled = (
+            text.replace("PRIVATE_KEY_OF_THIS_HOST", (host.home / "private").read_text().strip())
+            .replace("PUBLIC_KEY_OF_THE_OTHER_HOST", public[other])
+            .replace("ADDRESS_OF_THE_OTHER_HOST", other.address)
+        )
+        (host.home / "wg0.conf").write_text(filled)
+        # For a kernel without WireGuard. Debian 12 installs the program under the second name.
+        program = shutil.which("wireguard-go") or "wireguard"
+        host.run(f"WG_QUICK_USERSPACE_IMPLEMENTATION={program} wg-quick up ./wg0.conf >wg.log 2>&1 || ! cat wg.log")

@@ -1,0 +1,140 @@
+"""The projects of docs/releases.md, from a laptop to bare hosts, over ssh and WireGuard."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import signal
+from dataclasses import dataclass
+
+import pytest
+
+from tests.e2e.hosts import Host
+from tests.e2e.lab import Lab, needs_lab
+from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
+from tests.e2e.quick_start import documented, failed
+from tests.e2e.readme import containers, until_served
+from tests.support.polling import until
+
+pytestmark = needs_lab
+
+PAGE = "docs/releases.md"
+SHOP, NOTES = "shop.example.org/orders", "notes.example.org/"
+
+
+@dataclass
+class Team:
+    lab: Lab
+    laptop: Laptop
+    web1: Host
+    web2: Host
+    shop: Checkout
+
+    def traffic(self, url, *methods):
+        return self.lab.stranger.traffic(self.web1.address, url, 4, methods or ("GET",))
+
+    def page(self, url):
+        return self.lab.stranger.get(self.web1.address, url, timeout_s=40).body.split()
+
+    def worker(self):
+        (name,) = containers(self.web1, "shop", "worker")
+        return self.web1.docker("exec", name, "cat", "VERSION")
+
+
+@pytest.fixture(scope="module")
+def team(shared_lab):
+    """web1 has the large images already, which saves time. web2 has none, and its sshd forwards nothing."""
+    images = base_images()
+    laptop = Laptop(shared_lab, images)
+    web1 = shared_lab.add("web1", {f"other-{name}": image for name, image in images.items()})
+    web2 = shared_lab.add("web2", containerd_store=True)
+    laptop.open_ssh(web1)
+    laptop.open_ssh(web2, forwards=False)
+    connect_by_wireguard(web1, web2, documented(PAGE, "ini")[0])
+    shop = laptop.check_out("shop", "shop")
+    shop.write("compose.yaml", documented(PAGE, "yaml")[0])
+    shop.write(".env", "DB_PASSWORD='s3$cret'\n")
+    assert "rosterd1." not in shop.run("setup")
+    return Team(shared_lab, laptop, web1, web2, shop)
+
+
+def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
+    shop, web1, web2 = team.shop, team.web1, team.web2
+    shop.run("deploy")
+    until_served(team.lab, web1, 2, SHOP, "1")
+    assert not containers(web2, "shop", "db")
+    database = web1.docker("inspect", "--format={{.State.StartedAt}}", "shop-db-1")
+    web1.run("curl -fsS -X POST -H 'Host: shop.example.org' http://127.0.0.1/orders")
+    shop.run("deploy")
+    assert shop.outcomes() == ["kept"]
+
+    with team.traffic(SHOP) as responses:
+        shop.write("VERSION", "2")
+        before = logins(web1), logins(web2)
+        sent = re.findall(r"sending .*: ([\d,]+) kB", shop.run("deploy --watch 3"))
+        assert (logins(web1), logins(web2)) == (before[0] + 1, before[1] + 1)
+        assert [int(each.replace(",", "")) < 100 for each in sent] == [True, True]
+        for version in ("bad-web", "bad-worker"):
+            shop.write("VERSION", version)
+            shop.run("deploy --watch 3", 1)
+            until_served(team.lab, web1, 2, SHOP, "2")
+            assert team.worker() == "2"
+
+        other = Checkout(team.laptop, shutil.copytree(shop.folder, team.laptop.home / "elsewhere"))
+        other.edit("[ssh://web1, ssh://web2]", "[ssh://web2, ssh://web1]")
+        other.write(".env", "DB_PASSWORD=devel0pment\n")
+        question = other.run("deploy", 2)
+        assert "DB_PASSWORD" in question
+        assert "devel0pment" not in question
+        (other.folder / ".env").unlink()
+        other.run("rollback --watch 3")
+
+    assert not failed(responses)
+    assert {each.body.split()[2] for each in responses} == {"1"}, "one database has the one order"
+    until_served(team.lab, web1, 2, SHOP, "1")
+    assert team.worker() == "1"
+    assert web1.docker("inspect", "--format={{.State.StartedAt}}", "shop-db-1") == database
+    assert other.outcomes() == ["kept", "kept", "undone", "undone", "kept"]
+    assert "working with 1" in other.run("logs worker")
+    other.run("status")
+    web1.docker("stop", *containers(web1, "shop", "worker"))
+    assert "worker" in other.run("status", 1)
+
+
+def test_app_that_runs_once_keeps_its_data_and_every_request(team):
+    """Plain Compose has started it on the host that its file names last."""
+    web1, notes = team.web1, team.laptop.check_out("notes", "notes")
+    shutil.copytree(notes.folder, web1.home / "notes")
+    web1.docker("tag", "other-django", "django")
+    web1.run("cd notes; docker compose up -d")
+    until_served(team.lab, team.web1, 1, NOTES, "1")
+
+    with team.traffic(NOTES, "GET", "POST") as responses:
+        notes.write("VERSION", "2")
+        notes.write("title", "second")
+        notes.run("deploy --watch 3")
+        assert containers(web1, "notes") == ["notes"]
+        notes.write("VERSION", "crashing")
+        notes.run("deploy", 1)
+        notes.write("VERSION", "3")
+        with notes.at("deploy", "app: waiting up to") as process:
+            process.send_signal(signal.SIGKILL)
+        until(lambda: containers(web1, "notes") == ["notes"], "the old version's return")
+        notes.run("deploy --watch 0")
+
+    assert not failed(responses)
+    assert team.page(NOTES) == ["3", "second", str(sum(each.method == "POST" for each in responses))]
+    assert notes.outcomes() == ["kept", "undone", "undone", "kept"]
+    assert str(web1.home / "notes" / "data") in web1.docker("inspect", "--format={{.Mounts}}", "notes")
+
+
+def test_settings_are_checked_and_never_overwritten_unasked(team):
+    shop = team.shop
+    rules = '[rules.staff]\nbasic_auth_file = "/etc/rosterd/local/users"\n'
+    shop.write("rosterd/rosterd.toml", rules)
+    assert "users" in shop.run("setup", 2)
+    shop.run("passwd rosterd/users ada", text="secret\n")
+    shop.run("setup")
+    shop.write("rosterd/rosterd.toml", "")
+    assert "rosterd.toml" in shop.run("setup", 2)
+    assert team.web1.docker("exec", "rosterd-balancer", "cat", "/etc/rosterd/local/rosterd.toml") == rules
