@@ -34,7 +34,7 @@ from tests.support.reports import at_work
 from tools import openapi
 from tools.bench import page as bench_page
 from tools.guide_page import guide_page
-from tools.man_page import man_page
+from tools.man_page import ctl_man_page, man_page
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
@@ -301,6 +301,7 @@ def documents() -> Mapping[Path, Callable[[], str]]:
         DOCS / "settings.md": settings_page,
         DOCS / "metrics.md": metrics_page,
         DOCS / "man" / "rosterd.1": man_page,
+        DOCS / "man" / "rosterctl.1": ctl_man_page,
         TREE / "daemon" / "rosterd" / "admin" / "page" / "help.html": partial(guide_page, DOCS / "troubleshooting.md"),
         TREE / "daemon" / "rosterd" / "admin" / "openapi.json": openapi.text,
         TREE / "daemon" / "rosterd_node" / "setting_tags.py": setting_tags,

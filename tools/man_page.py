@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +18,7 @@ from rosterd import __version__
 from rosterd.cli import app
 from rosterd.paths import ENV_PREFIX, SETTINGS_FILE, SETTINGS_VARIABLE
 from rosterd.settings import ProxySettings
+from rosterd_ctl.cli import app as ctl_app
 from tools.markdown import Page
 
 NAME: Final = "rosterd"
@@ -58,10 +59,25 @@ def man_page() -> str:
     return "\n".join(lines) + "\n"
 
 
+def ctl_man_page() -> str:
+    """Return the content of `docs/man/rosterctl.1`."""
+    lines = [
+        r".\" Made by `python -m tools.generated_docs`.",
+        f'.TH ROSTERCTL 1 "" "{NAME} {_roff(__version__)}" "User Commands"',
+        *_section("NAME", "rosterctl \\- release a Compose project on Docker hosts"),
+        *_section("SYNOPSIS", ".B rosterctl", ".RI [ OPTIONS ]", ".I COMMAND", ".RI [ ARGS ]..."),
+        *_section("DESCRIPTION", *_text(inspect.cleandoc(ctl_app.help or ""))),
+        *_section("OPTIONS", *_options(ctl_app)),
+        *_section("COMMANDS", *_commands(ctl_app, "rosterctl", {each.name for each in ctl_app.params})),
+        *_section("SEE ALSO", ".BR rosterd (1)"),
+    ]
+    return "\n".join(lines) + "\n"
+
+
 # --- from the command line --------------------------------------------------------------------------------------
 
 
-def _commands(group: click.Group, path: str) -> Iterator[str]:
+def _commands(group: click.Group, path: str, shared: Collection[object] = ()) -> Iterator[str]:
     for name, command in group.commands.items():
         if isinstance(command, click.Group):
             yield from _commands(command, f"{path} {name}")
@@ -71,12 +87,12 @@ def _commands(group: click.Group, path: str) -> Iterator[str]:
         arguments = command.collect_usage_pieces(click.Context(command))[1:]
         yield f".SS {_roff(' '.join((path, name, *arguments)))}"
         yield from _text(inspect.cleandoc(command.help or ""))
-        yield from _options(command)
+        yield from _options(command, shared)
 
 
-def _options(command: click.Command) -> Iterator[str]:
+def _options(command: click.Command, shared: Collection[object] = ()) -> Iterator[str]:
     context = click.Context(command)
-    records = (parameter.get_help_record(context) for parameter in command.params)
+    records = (parameter.get_help_record(context) for parameter in command.params if parameter.name not in shared)
     yield from _terms(record for record in records if record is not None)
 
 
