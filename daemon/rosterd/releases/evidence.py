@@ -22,18 +22,34 @@ MAX_LIFETIME: Final = 300
 
 
 class Usual(NamedTuple):
-    """The recent requests of a service, of which older ones count less."""
+    """The recent requests of a service, of which older ones count less, and the seconds in which they came."""
 
     requests: float = 0.0
     errors: float = 0.0
+    refusals: float = 0.0
+    seconds: float = 0.0
+    served_squares: float = 0.0
+    second_squares: float = 0.0
 
     def after(self, sample: Sample, seconds: float) -> Usual:
         kept = min(0.5 ** (seconds / HALF_LIFE_S), MAX_USUAL / max(1.0, self.requests))
-        return Usual(kept * self.requests + sample.total, kept * self.errors + sample.errors)
+        added = (*sample, seconds, sample.served**2, seconds**2)
+        return Usual(*(kept * before + now for before, now in zip(self, added, strict=True)))
 
     @property
     def sample(self) -> Sample:
-        return Sample(round(self.requests), round(self.errors))
+        return Sample(round(self.requests), round(self.errors), round(self.refusals))
+
+    @property
+    def served_per_s(self) -> float:
+        return self.sample.served / max(1.0, self.seconds)
+
+    @property
+    def visits_per_s(self) -> float:
+        """The rate of independent arrivals. A page brings many requests at once, which shows in their variance."""
+        variance = self.served_squares - self.served_per_s**2 * self.second_squares
+        requests_per_visit = max(1.0, variance / max(1, self.sample.served))
+        return self.served_per_s / requests_per_visit
 
 
 def baseline_of(usual: Sample, lifetime: Sample) -> Sample:
@@ -118,13 +134,14 @@ class Record:
 
 @dataclass(slots=True)
 class Evidence:
-    """`baseline` has the old version's requests, and `recent` is how many of them came in about a quarter of an hour.
+    """`baseline` and `usual` are of the old version. `switched_at` is when the new one got all requests.
 
     The totals come from the counters of servers, which also have broken connections and need nothing of the template.
     """
 
     baseline: Sample = NOTHING
-    recent: int = 0
+    usual: Usual = field(default_factory=Usual)
+    switched_at: float | None = None
     routes: dict[Route, Record] = field(default_factory=dict)
     errors: int = 0
     """Those of the new version that the old one does not share."""

@@ -14,7 +14,16 @@ from shlex import quote
 from typing import Final
 
 from rosterd.releases.counters import NOTHING, Sample, total
-from rosterd.releases.error_rates import ENOUGH, MIN_REFUSALS, MOST, MOSTLY_GOOD, ODDS, SUSPECT_ODDS, log_odds
+from rosterd.releases.error_rates import (
+    ENOUGH,
+    MIN_REFUSALS,
+    MOST,
+    MOSTLY_GOOD,
+    ODDS,
+    SUSPECT_ODDS,
+    log_odds,
+    refuses_most,
+)
 from rosterd.releases.evidence import Answers, Evidence, Record
 from rosterd.releases.routes import Route, is_error, is_hashed_file, status_in_words
 from rosterd.releases.switch import Switch
@@ -101,6 +110,7 @@ def judge(evidence: Evidence, switch: Switch, now: float) -> Verdict:
         *_refused_writes({route: each for route, each in unwanted.items() if route in closed}),
         *_gone([route for route in unwanted if route in closed], routes),
         *_hanging({} if switch.is_rollback else unanswered, routes),
+        *_refused_without_routes(evidence, switch, now),
         *_doubts(evidence, switch, now),
         *_slower(routes),
         ("closed", ", ".join(f"{route} ({closed[route].status})" for route in sorted(closed)[:SEVERAL])),
@@ -112,7 +122,7 @@ def judge(evidence: Evidence, switch: Switch, now: float) -> Verdict:
     return Verdict(
         new=Sample(got.get("served", 0) + errors + refusals, errors, refusals),
         old=_without_broken_routes(evidence),
-        expects_requests=evidence.recent >= FEW,
+        expects_requests=evidence.usual.served_per_s * QUIET_WATCH_S >= 1,
         got=got,
         notes={kind: note for kind, note in reversed(findings) if note},
     )
@@ -194,8 +204,20 @@ def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[st
         is_waiting = len(record.waiting) >= least and now > record.waiting[0] + 1
         if is_waiting and max(record.old.times, default=0.0) < HANG_S and not switch.is_rollback:
             yield "doubt" if now < record.waiting[-1] + QUIET_WATCH_S else "unsettled", f"{route} got no response"
-    if evidence.got["refused"] >= MIN_REFUSALS and not evidence.routes and evidence.got["served"] <= 0:
-        yield "doubt", "every request was refused, and without the fallback's counts no routes can be compared"
+
+
+def _refused_without_routes(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[str, str]]:
+    """If HAProxy counts no routes, refusals count only in the place of visits that were due. A bot's come on top."""
+    if evidence.routes or evidence.switched_at is None or switch.is_rollback or switch.closes:
+        return
+    seconds, served, refused = now - evidence.switched_at, evidence.got["served"], evidence.got["refused"]
+    missing = round(seconds * evidence.usual.served_per_s) - served
+    finding = f"{refused} of {refused + served} requests were refused"
+    if refuses_most(min(refused, missing), served) and seconds * evidence.usual.visits_per_s >= FEW:
+        yield "worse", finding
+        yield "remedy", "--closes /"
+    elif refused and not served:
+        yield "doubt" if missing else "unsettled", finding
 
 
 def _slower(routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:

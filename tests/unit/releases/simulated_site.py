@@ -99,7 +99,7 @@ def watch(clients, new, old=GOOD, *, seed=0, history_s=300, outages=0.0, **optio
     for second in range(-history_s, 0):
         for sample, keys in traffic(second, OLD, old) if evidence.baseline.total < 300 else ():
             evidence.note_old(sample, keys, {OLD})
-    evidence.recent = evidence.baseline.total
+    evidence.usual = evidence.usual.after(evidence.baseline, history_s)
     for second in range(1, int(MAX_WATCH_S) + 1):
         for sample, keys in traffic(second, NEW, new):
             evidence.note_new(sample, keys, {NEW}, second)

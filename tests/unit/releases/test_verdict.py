@@ -134,6 +134,14 @@ def test_long_poll_is_no_hang(pace, is_worse):
     assert [bool(judge(evidence, Switch("", "", "", ""), now).why_worse) for now in (9, 30)] == [False, is_worse]
 
 
+@pytest.mark.parametrize(("served", "is_worse"), [(0, True), (20, False)])
+def test_without_routes_only_refusals_in_the_place_of_visits_count(served, is_worse):
+    evidence = Evidence(switched_at=0)
+    evidence.usual = evidence.usual.after(Sample(100, 0), 100)
+    evidence.note_new(Sample(90 + served, 0, 90), {}, {1}, 20)
+    assert bool(judge(evidence, Switch("", "", "", ""), 20).why_worse) is is_worse
+
+
 def test_history_outlasts_a_reload_and_is_bounded():
     history = History()
     for pid, count in (1, 3), (1, 5), (2, 6):

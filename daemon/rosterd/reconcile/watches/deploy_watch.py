@@ -244,7 +244,7 @@ class DeployWatch:
         """The old servers are not always named yet, so those that were there before stand for them."""
         keys = *self._keys(service, Side.OLD), *self._keys(service, Side.OTHER)
         lifetime = total(reading.counters[key].since(Counters()) for key in keys if key in reading.counters)
-        evidence = Evidence(baseline_of(usual.sample, lifetime), usual.sample.total)
+        evidence = Evidence(baseline_of(usual.sample, lifetime), usual)
         old = self._ids(service, Side.OLD) | self._ids(service, Side.OTHER)
         for table in reading.tables.values():
             evidence.note_old(NOTHING, _of_service(table, service), old)
@@ -257,6 +257,8 @@ class DeployWatch:
         if side is Side.OLD:
             evidence.note_old(sample, gains, self._ids(service, side))
             return
+        if switch.phase is Phase.SWITCHED and not self._keys(service, Side.OTHER):
+            evidence.switched_at = evidence.switched_at or now
         evidence.note_new(sample, gains, self._ids(service, side), now)
         if self._drops_a_name(service):  # it leads here until the old version is gone, and may be refused
             switch = replace(switch, closes=frozenset({mark_of("/")}))
