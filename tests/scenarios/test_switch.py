@@ -6,54 +6,15 @@ import json
 import os
 import signal
 import socket
-from collections import Counter
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from itertools import groupby
 
-import pytest
+from tests.support import deploying
+from tests.support.deploying import DECLARED, SHOP, Run, ask, failed, visitors
 
-from tests.support.balancer import Balancer
-from tests.support.deploying import Run, Site, ask, visitors
+cluster = deploying.cluster
 
-DECLARED = {
-    "services": [],
-    "declared": [{"hosts": ["*"], "wait_for_server_s": 30}],
-    "proxy": {"last_server_grace_s": 5, "trusted_proxies": [], "deploy_fallback": True},
-}
-SHOP = {"role": "shop", "hosts": "shop"}
 MIXED = ("GET /", "GET /cart", "HEAD /", "POST /order", "GET /api/items")
-
-
-@pytest.fixture
-def cluster(tmp_path):
-    """Return a function that starts balancers, and a site with containers of version 1."""
-    with ExitStack() as stack:
-
-        def start(number=1, settings=DECLARED, tags=SHOP, statuses=None, replicas=2):
-            balancers = []
-            for index in range(number):
-                (tmp_path / str(index)).mkdir()
-                balancer = stack.enter_context(Balancer(tmp_path / str(index), settings))
-                balancer.start()
-                if balancers:
-                    balancer.agent.command("join", balancers[0].agent.gossip)
-                balancers.append(balancer)
-            site = Site(balancers[0], tags)
-            for _ in range(replicas):
-                site.start("1", statuses)
-            for each in balancers:
-                each.until(lambda each=each: serving(each) == replicas and each.is_converged(), "the site")
-            return balancers, site
-
-        yield start
-
-
-def serving(balancer):
-    return sum(server.serves and server.checked for server in balancer.running().backends.get("shop", {}).values())
-
-
-def failed(answers):
-    return Counter((each.request, each.status) for each in answers if each.status != 200)
 
 
 def test_bad_releases_cost_no_read_and_a_good_one_no_file(cluster):

@@ -7,11 +7,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.scenarios import test_switch
-from tests.scenarios.test_switch import DECLARED, failed
-from tests.support.deploying import Run, ask, visitors
+from tests.support import deploying
+from tests.support.deploying import DECLARED, Run, ask, failed, visitors
 
-cluster = test_switch.cluster
+cluster = deploying.cluster
 
 WATCH = ["--watch=90"]
 UPGRADE = {"Connection": "upgrade", "Upgrade": "websocket", "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}
@@ -48,7 +47,7 @@ def test_each_route_is_judged_by_the_old_version(cluster, rules):
     settings = DECLARED | {"declared": [{"hosts": ["*"], **rules}]}
     [balancer], site = cluster(settings=settings, replicas=1, statuses={"GET /live": 101})
     [old] = site.containers.values()
-    for _ in range(3):
+    for _ in range(15):
         assert ask(balancer, "GET /live", **UPGRADE).status == 101
         assert not failed([ask(balancer, "POST /order"), ask(balancer, "GET /slow")])
 
@@ -65,7 +64,7 @@ def test_each_route_is_judged_by_the_old_version(cluster, rules):
             ask(balancer, request.format(number), **headers)
         assert run.finish() == 1, run.messages
         assert named in run.messages
-    assert old.server.seen().count("POST /order") == 3
+    assert old.server.seen().count("POST /order") == 15
 
     if rules:
         run = Run(site, "bad", {"GET /slow": "hang"}, WATCH).until("gets all requests")

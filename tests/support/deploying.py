@@ -9,15 +9,25 @@ import http.client
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from itertools import count, cycle, islice
+
+import pytest
 
 from rosterd_node import state_handler
 from tests.support.balancer import Balancer, WebNode
 from tests.support.loopback import RPC_PORT
 from tests.support.release_server import ReleaseServer
+
+DECLARED = {
+    "services": [],
+    "declared": [{"hosts": ["*"], "wait_for_server_s": 30}],
+    "proxy": {"last_server_grace_s": 5, "trusted_proxies": [], "deploy_fallback": True},
+}
+SHOP = {"role": "shop", "hosts": "shop"}
 
 MAX_STEPS = 100
 MAX_REQUESTS = 6000
@@ -152,3 +162,35 @@ def visitors(
     finally:
         stop.set()
         thread.join()
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """Return a function that starts balancers, and a site with containers of version 1."""
+    with ExitStack() as stack:
+
+        def start(number=1, settings=DECLARED, tags=SHOP, statuses=None, replicas=2):
+            balancers = []
+            for index in range(number):
+                (tmp_path / str(index)).mkdir()
+                balancer = stack.enter_context(Balancer(tmp_path / str(index), settings))
+                balancer.start()
+                if balancers:
+                    balancer.agent.command("join", balancers[0].agent.gossip)
+                balancers.append(balancer)
+            site = Site(balancers[0], tags)
+            for _ in range(replicas):
+                site.start("1", statuses)
+            for each in balancers:
+                each.until(lambda each=each: serving(each) == replicas and each.is_converged(), "the site")
+            return balancers, site
+
+        yield start
+
+
+def serving(balancer):
+    return sum(server.serves and server.checked for server in balancer.running().backends.get("shop", {}).values())
+
+
+def failed(answers):
+    return Counter((each.request, each.status) for each in answers if each.status != 200)

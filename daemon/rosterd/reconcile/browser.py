@@ -131,6 +131,7 @@ class Browser:
 
     def _headers(self, url: URL, accept: str, prefix: str) -> dict[str, str]:
         cookies = self._cookies.filter_cookies(url).values()
+        of_rules = {name.lower(): value for name, value in self.service.request_headers.items()}
         headers = {
             "user-agent": "rosterd-deploy",
             "accept": accept,
@@ -139,10 +140,11 @@ class Browser:
             # An address for documentation. An application may trust the balancer's own more than a visitor's.
             "x-forwarded-for": "192.0.2.1",
             "x-real-ip": "192.0.2.1",
+            "x-forwarded-host": "" if "host" in of_rules else url.host_port_subcomponent or "",
             "x-forwarded-proto": url.scheme,
             "x-forwarded-port": str(url.port),
             "x-forwarded-prefix": prefix,
-            **{name.lower(): value for name, value in self.service.request_headers.items()},
+            **of_rules,
         }
         return {name: value for name, value in headers.items() if value}
 

@@ -24,7 +24,7 @@ from rosterd.releases.rehearsal import (
     remembered,
 )
 from rosterd.releases.routes import NO_RESPONSE, is_served
-from rosterd.releases.switch import Side
+from rosterd.releases.switch import Phase, Side
 from rosterd.releases.verdict import HANG_FACTOR, HANG_S
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.services.routes import Router
@@ -42,13 +42,14 @@ class TrialRequests:
         self, deploys: Deploys, report: Callable[[], Report], services: Callable[[], Sequence[ServiceSettings]]
     ) -> None:
         self._deploys, self._report, self._services = deploys, report, services
-        self._trials: dict[tuple[str, str], asyncio.Task[Tried | None]] = {}
+        self._trials: dict[tuple[str, str, Phase], asyncio.Task[Tried | None]] = {}
 
     async def answer(self, payload: bytes) -> bytes:
         """Raises InvalidPayload."""
-        switch_id, path = key = asked_to_try(payload)
+        switch_id, path = asked_to_try(payload)
         if (watch := self._deploys.get(switch_id)) is None:
             return refusal_of("it does not know the deploy")
+        key = switch_id, path, watch.switch.phase
         if key not in self._trials:
             if len(self._trials) >= MAX_KEPT:
                 self._trials.pop(next(iter(self._trials))).cancel()

@@ -15,6 +15,9 @@ MAX_HISTORY: Final = 10_000
 MAX_WAITING: Final = 100
 NEARLY_ALL: Final = 0.8
 
+OWN_MISTAKES: Final = (400, 401, 409, 422, 429)
+"""A user earns these with a wrong password or form."""
+
 HALF_LIFE_S: Final = 600.0
 MAX_USUAL: Final = 2000
 MIN_USUAL: Final = 100
@@ -83,6 +86,7 @@ class Answers:
     served: int = 0
     errors: int = 0
     refused: int = 0
+    mistakes: int = 0
     times: Counter[float] = field(default_factory=Counter)
 
     def add(self, answer: Answered, number: int) -> None:
@@ -93,6 +97,7 @@ class Answers:
             self.errors += number
         else:
             self.refused += number
+            self.mistakes += number if answer.status in OWN_MISTAKES else 0
 
     @property
     def total(self) -> int:
@@ -101,6 +106,10 @@ class Answers:
     @property
     def works(self) -> bool:
         return self.served > NEARLY_ALL * self.total
+
+    def is_unlike(self, status: int) -> bool:
+        """Return whether this version would hardly have answered so. Users' mistakes explain only their like."""
+        return self.works if status in OWN_MISTAKES else self.served > NEARLY_ALL * (self.total - self.mistakes)
 
     @property
     def is_broken(self) -> bool:
@@ -196,7 +205,7 @@ class Evidence:
         del record.waiting[:number]
         self.got[_counted_as(answer.status)] -= number
         self._note_got("failed" if is_error(answer.status) else "refused", answer.route, number)
-        if record.old.works and not (self._is_outage and is_error(answer.status)):
+        if record.old.is_unlike(answer.status) and not (self._is_outage and is_error(answer.status)):
             record.miss(answer.status, number, now)
 
     def _note_fallback(self, answer: Answered, new_status: int, number: int, now: float) -> None:

@@ -24,8 +24,8 @@ from rosterd.releases.error_rates import (
     log_odds,
     refuses_most,
 )
-from rosterd.releases.evidence import Answers, Evidence, Record
-from rosterd.releases.routes import Route, is_error, is_hashed_file, status_in_words
+from rosterd.releases.evidence import OWN_MISTAKES, Answers, Evidence, Record
+from rosterd.releases.routes import WEBSOCKET, Route, is_error, is_hashed_file, status_in_words
 from rosterd.releases.switch import Switch
 
 SEVERAL: Final = 3
@@ -33,9 +33,6 @@ HANG_S: Final = 10.0
 HANG_FACTOR: Final = 10
 SLOWER_FACTOR: Final = 5
 MAIN_PAGES: Final = 10
-
-OWN_MISTAKES: Final = (400, 401, 409, 422, 429)
-"""A user earns these with a wrong password or form, so it takes twice as many."""
 
 MIN_WATCH_S: Final = 25.0
 """However many requests come, a version that crashes soon after its start should do so while the old one is there."""
@@ -109,7 +106,7 @@ def judge(evidence: Evidence, switch: Switch, now: float) -> Verdict:
         *_failing(unwanted),
         *_refused_writes({route: each for route, each in unwanted.items() if route in closed}),
         *_gone([route for route in unwanted if route in closed], routes),
-        *_hanging({} if switch.is_rollback else unanswered, routes),
+        *_hanging({} if switch.is_rollback else unanswered, routes, switch),
         *_refused_without_routes(evidence, switch, now),
         *_doubts(evidence, switch, now),
         *_slower(routes),
@@ -152,14 +149,18 @@ def _failing(missed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
             yield "worse", f"{_described(route, record)}, {record.misses} times running"
 
 
-def _hanging(unanswered: Mapping[Route, int], routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+def _hanging(
+    unanswered: Mapping[Route, int], routes: Mapping[Route, Record], switch: Switch
+) -> Iterator[tuple[str, str]]:
     for route, number in unanswered.items():
         record = routes[route]
         if number < _several(record):
             continue
-        if record.old.served >= SEVERAL:
+        # It may be a long poll, of which the few answers so far have come quickly. Only the old version can tell.
+        can_rehearse = switch.falls_back and route.is_read and "*" not in route.path
+        if record.old.served >= (FEW if can_rehearse else SEVERAL):
             yield "worse", f"{route} got no response in {HANG_S:g} s, {number} times running"
-        elif route.is_read and "*" not in route.path:  # it may be a long poll: only the old version can tell
+        elif can_rehearse:
             yield "stalled", route.path
 
 
@@ -176,7 +177,7 @@ def _refused_writes(closed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]
 
 def _gone(closed: Iterable[Route], routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
     """The site is the old version's main pages, and those that visitors have asked for since."""
-    gone = [route for route in closed if route.is_page]
+    gone = [route for route in closed if route.is_page and routes[route].old.served > 1]
     if len(gone) < SEVERAL:
         return
     pages = [route for route in routes if route.is_page]
@@ -198,7 +199,7 @@ def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[st
         may_be_worse = is_error(record.status) or not route.is_read
         if record.misses >= least and may_be_worse and not switch.allows(route.path, record.status):
             yield "doubt" if now < record.missed_at + QUIET_WATCH_S else "unsettled", _described(route, record)
-        is_users_write = route.has_credentials and record.new.refused >= MIN_REFUSALS
+        is_users_write = (route.has_credentials or route.method == WEBSOCKET) and record.new.refused >= MIN_REFUSALS
         if is_users_write and not record.old.total and not switch.allows(route.path, 403):
             yield "unsettled", f"{route} was refused every time, and the old version got no such request"
         is_waiting = len(record.waiting) >= least and now > record.waiting[0] + 1

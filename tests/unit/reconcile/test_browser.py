@@ -4,8 +4,7 @@ from ipaddress import ip_address
 from types import SimpleNamespace
 
 import pytest
-from aiohttp import web
-from aiohttp.test_utils import RawTestServer
+from aiohttp import test_utils, web
 
 from rosterd.reconcile.browser import Browser
 from rosterd.releases.counters import NOTHING
@@ -35,7 +34,7 @@ async def test_page_is_loaded_with_its_cookies_and_only_its_own_files():
         return web.Response(text=PAGE, content_type="text/html") if request.path == "/" else web.Response()
 
     keys = {"paths": ["/app"], "strip_path": True, "restore_prefix": True, "request_headers": {"X-Key": "1"}}
-    async with RawTestServer(app) as started:
+    async with test_utils.RawTestServer(app) as started:
         server = SimpleNamespace(address=ip_address(started.host), port=started.port)
         browser = Browser(server, ServiceSettings(name="shop", **keys), (), lambda _, path: path.startswith("/app/"))
         assert await browser.visit("https://shop/app/") == Visit(200, files=2)

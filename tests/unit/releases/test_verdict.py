@@ -62,6 +62,7 @@ def test_bad_version_is_undone_beside_a_route_that_fails_in_both(rate, statuses,
     [
         ([once("GET /gone")], {"GET /gone": 404}, {}),
         ([once("GET /cart")], {"GET /cart": 500}, {}),
+        ([once(*(f"GET /scan{n}" for n in range(9)))], {"GET /scan": 404}, {}),
         ([once("POST /broken")], {}, {}),
         ([poller("POST /broken", 2)], {}, {}),
         ([poller("GET /poll", 2)], {"GET /poll": HANG}, {"history_s": 0}),
@@ -129,7 +130,7 @@ def test_slower_version_is_named(pace, is_slower):
 @pytest.mark.parametrize(("pace", "is_worse"), [(3, True), (9, False)])
 def test_long_poll_is_no_hang(pace, is_worse):
     evidence = Evidence()
-    evidence.note_old(Sample(9, 0), {f"answered/2/200/{pace}/0/0/GET::00:/": 9}, {2})
+    evidence.note_old(Sample(9, 0), {f"answered/2/200/{pace}/0/0/GET::00:/": 20}, {2})
     evidence.note_new(NOTHING, {"sent/GET::00:/": 9}, {1}, 0)
     assert [bool(judge(evidence, Switch("", "", "", ""), now).why_worse) for now in (9, 30)] == [False, is_worse]
 
@@ -140,6 +141,14 @@ def test_without_routes_only_refusals_in_the_place_of_visits_count(served, is_wo
     evidence.usual = evidence.usual.after(Sample(100, 0), 100)
     evidence.note_new(Sample(90 + served, 0, 90), {}, {1}, 20)
     assert bool(judge(evidence, Switch("", "", "", ""), 20).why_worse) is is_worse
+
+
+@pytest.mark.parametrize(("status", "is_worse"), [(403, True), (422, False)])
+def test_mistakes_of_users_excuse_no_other_refusal(status, is_worse):
+    evidence = Evidence()
+    evidence.note_old(NOTHING, {"answered/2/200/3/0/0/POST::10:/": 70, "answered/2/422/3/0/0/POST::10:/": 30}, {2})
+    evidence.note_new(Sample(12, 0, 12), {f"answered/1/{status}/3/0/0/POST::10:/": 12}, {1}, 0)
+    assert bool(judge(evidence, Switch("", "", "", ""), 0).why_worse) is is_worse
 
 
 def test_history_outlasts_a_reload_and_is_bounded():
