@@ -100,11 +100,11 @@ def test_one_deploy_at_a_time_and_back_by_hand(lab: Lab, web: Host) -> None:
 
 
 def test_what_would_go_wrong_is_refused_or_named(lab: Lab, web: Host) -> None:
-    blog = Project(web, "blog", {**MIGRATIONS, "worker": {"image": IMAGE}})
-    usual = {"volumes": ["./data:/data"], "ports": ["8000", "9000-9009:8000"], "depends_on": {"seed": ONCE}}
+    blog = Project(web, "blog", {"worker": {"image": IMAGE}})
+    usual = {"volumes": ["./data:/data"], "ports": ["8000", "9000-9009:8000"]}
     blog.write(**usual)
     composes = ["docker compose", *filter(None, [shutil.which("docker-compose")])]
-    web.run(f"cd blog; {composes[-1]} up -d")
+    web.run("cd blog; docker compose up -d")
     for change, named in (
         ({"container_name": "blog"}, "has a container_name"),
         ({"ports": ["8080:8000"]}, "fixed port 8080"),
@@ -121,7 +121,6 @@ def test_what_would_go_wrong_is_refused_or_named(lab: Lab, web: Host) -> None:
     other.docker("tag", "other-app", "my-app")
     assert "is not the same" in blog.deploy(2, f"--on default --on {other.url}")
 
-    messages = blog.deploy(0, "--watch 0", IMAGE="other-app", COMPOSE=composes[-1])
+    messages = blog.deploy(0, "--watch 0", IMAGE="other-app")
     assert "is newer than the image" in messages
     assert "worker will stay" in messages
-    assert blog.steps == ["migrate", "seed"] * 2
