@@ -45,7 +45,13 @@ def obstacles(wanted: Definitions, service: Service, host: HostState, started: C
 def of_renaming(
     wanted: Definitions, service: Service, departing: Sequence[tuple[HostState, Container]]
 ) -> Iterator[str]:
-    """Yield how a new service would harm the data of one that has left the file, and may be its earlier name."""
+    """Yield how a new service collides with one that has left the file, and may be its earlier name."""
+    for there, container in departing:
+        if shared := _routes(service.labels) & _routes(container.labels):
+            yield (
+                f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
+                f"{container.name} on {there.name} first, which interrupts the site"
+            )
     for host in wanted.placement.hosts[service.name]:
         for mount in (each for each in wanted.mounts(service, host) if each.holds_data):
             for there, container in departing:

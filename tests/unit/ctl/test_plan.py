@@ -241,6 +241,12 @@ def test_renamed_database_neither_runs_twice_nor_begins_empty(world, source, rem
         world.plan()
 
 
+def test_renamed_site_is_refused_while_the_old_one_has_its_name(running):
+    running.services["site"] = running.services.pop("web")
+    with pytest.raises(Refused, match="belongs to web"):
+        running.plan()
+
+
 def test_data_of_another_project_is_asked_about(world):
     mounts = {"/pg": Mount(Storage.VOLUME, "shop_db", "/pg")}
     world.change("web1", neighbours=(Container("", "production-db-1", {}, mounts=mounts),))

@@ -106,7 +106,7 @@ class Run:
         switch = Switch(f"id{number}", "shop/app", f"holder{number}", f"run{number}")
         self.world, self.version, self.exit_code, self.is_interrupted = world, version, None, False
         self.deploy = begin(Options(switch, hosts=("",) * world.hosts, **options), world.now)
-        self.messages, self.has_failed = [], False
+        self.messages, self.has_failed, self.is_approved = [], False, False
 
     def facts(self):
         world, standings, conflict = self.world, {}, None
@@ -120,7 +120,7 @@ class Run:
         seen = tuple(each for each in world.containers.values() if each.host not in world.lost)
         return Facts(
             now=world.now,
-            engines=Engines(seen, frozenset(world.lost), self.has_failed, self.is_interrupted),
+            engines=Engines(seen, frozenset(world.lost), self.has_failed, self.is_interrupted, self.is_approved),
             identities={each.ref: each.id for each in seen if each.is_running},
             alive=frozenset(each.id for each in world.running),
             standings=standings,
@@ -166,6 +166,28 @@ def test_all_hosts_keep_or_drop_a_version_together():
     assert (Run(world, "bad").finish(), world.running_versions, world.kept) == (FAILED, ["1"] * 6, {})
     assert (Run(world, "2").finish(), world.running_versions) == (DONE, ["2"] * 6)
     assert (world.kept, world.migrations) == ({0: "1", 1: "1", 2: "1"}, 2)
+
+
+@pytest.mark.parametrize("has_died", [False, True])
+@pytest.mark.parametrize(("is_approved", "version"), [(True, "2"), (False, "1")])
+def test_site_of_a_project_keeps_both_versions_until_the_project_is_decided(is_approved, version, has_died):
+    world = World()
+    run = Run(world, "2", is_of_project=True).until(Step.PASSED)
+    for _ in range(300):
+        run.step()
+    assert world.running_versions == ["1", "1", "2", "2"]
+    if has_died:
+        run = Run(world, "3", is_of_project=True, only_recovers=True)
+    run.is_approved, run.is_interrupted = is_approved, not is_approved and not has_died
+    run.finish()
+    assert world.running_versions == [version] * 2
+
+
+def test_interrupt_while_requests_are_held_starts_nothing():
+    world = World()
+    run = Run(world, "2", is_of_project=True, stops_first=True).until(Step.PAUSE)
+    run.is_interrupted = True
+    assert (run.finish(), sorted(world.versions.values())) == (FAILED, ["1", "1"])
 
 
 def test_rollback_runs_no_migration_and_needs_no_running_container():
