@@ -120,11 +120,11 @@ def test_all_hosts_keep_or_drop_a_version_together(lab: Lab) -> None:
     def versions() -> list[str]:
         return sorted({lab.stranger.get(web1.address).body for _ in range(5)})
 
-    with lab.stranger.traffic(web1.address) as responses:
+    with lab.stranger.traffic(web1.address, "shop/cart") as responses:
         before = versions()
         assert web1.attempt(f"cd shop; FAILS=1 {deploy} --skip-init app").returncode == 1
         assert versions() == before
-        here_only = web1.attempt(f"cd shop; FAILS=1 {HOME}/compose/rosterd-deploy --skip-init --try / app")
+        here_only = web1.attempt(f"cd shop; FAILS=1 {HOME}/compose/rosterd-deploy --skip-init --try /cart app")
         assert "does not replace shop-app-1@web2" in here_only.stderr
 
         assert web1.attempt(f"cd shop; {deploy} --on unix:///no/engine app").returncode == 2
