@@ -142,6 +142,4 @@ def connect_by_wireguard(first: Host, second: Host, config: str) -> None:
             .replace("ADDRESS_OF_THE_OTHER_HOST", other.address)
         )
         (host.home / "wg0.conf").write_text(filled)
-        # For a kernel without WireGuard. Debian 12 installs the program under the second name.
-        program = shutil.which("wireguard-go") or "wireguard"
-        host.run(f"WG_QUICK_USERSPACE_IMPLEMENTATION={program} wg-quick up ./wg0.conf >wg.log 2>&1 || ! cat wg.log")
+        host.run("wg-quick up ./wg0.conf >wg.log 2>&1 || ! cat wg.log")
