@@ -15,7 +15,8 @@ FROM debian:trixie-slim AS base
 ARG SOURCE_DATE_EPOCH=0
 LABEL org.opencontainers.image.licenses="Apache-2.0"
 # The installation of packages starts no services, because supervisord starts all programs. The upgrade is for security
-# updates that are newer than the image of Debian.
+# updates that are newer than the image of Debian. `make images` gives a date, so that old packages do not stay cached.
+ARG PACKAGES_DATE=
 RUN printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d \
  && apt-get update -qq \
  && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qq >/dev/null \

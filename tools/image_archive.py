@@ -10,6 +10,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import json
+import re
 import tarfile
 import tempfile
 from collections.abc import Mapping
@@ -61,7 +62,8 @@ def described(config: Mapping[str, Any], layers: list[str], epoch: int) -> bytes
     kept["config"] = {key: value for key, value in config["config"].items() if key not in OF_THE_BUILD}
     kept["history"] = [{**step, "created": created} for step in config["history"]]
     kept["rootfs"] = {"type": "layers", "diff_ids": [f"sha256:{digest}" for digest in layers]}
-    return json.dumps({**kept, "created": created}, sort_keys=True).encode()
+    text = json.dumps({**kept, "created": created}, sort_keys=True)
+    return re.sub(r"(?<=PACKAGES_DATE=)[0-9-]+", "", text).encode()  # the history has each step's arguments
 
 
 def _write_layer(layer: IO[bytes], folder: Path, epoch: int) -> str:

@@ -6,8 +6,9 @@
 It needs only the standard library of Python 3.9, so a machine with Docker needs no set-up. The same goes for the
 modules that it imports. DOCKER_DEFAULT_PLATFORM, such as linux/amd64, builds for another processor.
 
-1. The base `debian:trixie-slim`: there already, or pulled, or, where no registry answers, made here from Debian's own
-   packages with debootstrap (which needs root) under the same name.
+1. The base `debian:trixie-slim`: pulled, or, where no registry answers, made here from Debian's own packages with
+   debootstrap (which needs root) under the same name. It is pulled again, and Debian's packages are installed anew,
+   unless that was done today or yesterday.
 2. Wheels for the images' Python, so that a build needs no index: pip outside fetches what the lock files name, checked
    against their hashes. Without them the build asks the index itself.
 3. `docker build` for each target.
@@ -25,6 +26,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from datetime import date, timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -37,6 +39,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 BASE = "debian:trixie-slim"
+DATED_IMAGE, DATE_LABEL = "rosterd-base", "org.rosterd.packages-date"
+"""The stage that all images share. Its label says when the packages in the build cache were installed."""
 NODE_IMAGE = "rosterd/node"
 IMAGES = {name: f"rosterd-{name}" for name in ("keys", "logs", "balancer", "webapp", "registrar")} | {
     "node": NODE_IMAGE
@@ -72,11 +76,12 @@ def make_images(engine: Engine, say: Callable[[str], None], targets: Sequence[st
         raise EngineError(f"there is no target {unknown[0]!r}: choose from {', '.join(IMAGES)}")
     machine = _wanted_machine(engine)
     _make_base(engine, machine, say)
+    packages_date = _renew_packages(engine, date.today(), say)  # noqa: DTZ011  any zone will do
     _fetch_wheels([LOCKS[target] for target in targets if target in LOCKS], machine, say)
     tag = engine.environ.get("ROSTERD_VERSION", "dev")
     version = _version_of_tree() if tag == "dev" else tag
     revision = engine.environ.get("ROSTERD_REVISION", "")
-    build = engine.docker("build", "--file", str(HOME / "compose" / "Dockerfile"), "--force-rm")
+    build = _build_command(engine, packages_date)
     build += ["--build-arg", f"VERSION={version}", "--build-arg", f"REVISION={revision}"]
     for number, target in enumerate(targets, 1):
         image = IMAGES[target]
@@ -87,6 +92,36 @@ def make_images(engine: Engine, say: Callable[[str], None], targets: Sequence[st
             say,
             engine.environ,
         )
+
+
+def _build_command(engine: Engine, packages_date: str) -> list[str]:
+    dockerfile = str(HOME / "compose" / "Dockerfile")
+    return engine.docker("build", "--file", dockerfile, "--force-rm", "--build-arg", f"PACKAGES_DATE={packages_date}")
+
+
+def is_recent(packages_date: str, today: date) -> bool:
+    """Yesterday counts, so that midnight does not empty the cache between two builds."""
+    return packages_date in {str(today), str(today - timedelta(days=1))}
+
+
+def _renew_packages(engine: Engine, today: date, say: Callable[[str], None]) -> str:
+    """Return the date of the packages to build with. Without a network, those in the cache still give images."""
+    label = f'--format={{{{index .Config.Labels "{DATE_LABEL}"}}}}'
+    cached = engine.output_of("image", "inspect", label, DATED_IMAGE).strip()
+    if is_recent(cached, today):
+        return cached
+    say("installing Debian's current packages")
+    if not _succeeds(engine.docker("pull", "--quiet", BASE), engine.environ):
+        say(f"{BASE} cannot be pulled: upgrading the packages of the present one")
+    dated = ["--target", "base", "--tag", DATED_IMAGE, "--label", f"{DATE_LABEL}={today}", str(HOME)]
+    try:
+        _run([*_build_command(engine, str(today)), *dated], BUILD_S, say, engine.environ)
+    except EngineError as error:
+        if not cached:
+            raise
+        say(f"{error}\nwarning: the images get the packages of {cached}, without later security updates")
+        return cached
+    return str(today)
 
 
 def _version_of_tree() -> str:

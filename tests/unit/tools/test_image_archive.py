@@ -30,7 +30,7 @@ def saved(path: Path, time: int, content: bytes) -> Path:
         "created": f"2020-01-01T00:00:{time}Z",
         "container": f"container-{time}",
         "config": {"User": "rosterd", "Image": f"sha256:{time}"},
-        "history": [{"created": f"2020-01-01T00:00:{time}Z", "created_by": "COPY"}],
+        "history": [{"created": f"2020-01-01T00:00:{time}Z", "created_by": f"RUN |1 PACKAGES_DATE=2020-01-{time}"}],
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{time}"]},
     }
     manifest = [{"Config": "c.json", "RepoTags": ["rosterd/node:1"], "Layers": [f"{time}/layer.tar"]}]
