@@ -22,7 +22,7 @@ def label_errors(project: str, service: Service) -> list[str]:
     container = service.as_container(project)
     found = findings.of_labels(container, service.offered_ports)
     slips = [each.reason for each in found if each.event in ("label.misspelt", "label.split")]
-    return [*admission.objections(container, service.offered_ports), *slips]
+    return slips or admission.objections(container, service.offered_ports)
 
 
 def label_warnings(project: str, service: Service) -> list[str]:

@@ -15,7 +15,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hosts import Host
-from rosterd_ctl.running import folder_of
+from rosterd_ctl.running import folder_of, lock_of
 from rosterd_ctl.ssh import ENGINE_SOCKET
 from rosterd_node.registrar import guard
 from rosterd_node.registrar.swap import Swap
@@ -73,7 +73,7 @@ class Lock:
 @contextlib.contextmanager
 def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
     """Raises Refused."""
-    name, folder = f"rosterd-lock-{project}", folder_of(project)
+    name, folder = lock_of(project), folder_of(project)
     _await_free(host, name, project)
     command = ["docker", "run", "--interactive", f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
     command += ["--network=none", "--userns=host", "--cap-drop=ALL", "--cap-add=DAC_OVERRIDE", "--log-driver=none"]

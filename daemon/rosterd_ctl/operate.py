@@ -19,6 +19,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.history import Release
 from rosterd_ctl.hosts import BALANCER, balancer_among, members, reachable
 from rosterd_ctl.plan import drift
+from rosterd_ctl.running import lock_of
 
 
 def show_history(targets: Targets, *, as_json: bool) -> None:
@@ -52,6 +53,11 @@ def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
         if arguments[0] != "status" or not targets.name:
             return exit_code
         found = in_parallel(lambda host: host.survey(targets.project), hosts)
+    if any(
+        each.name == lock_of(targets.project) and each.is_running for state, _ in found for each in state.neighbours
+    ):
+        say(f"note: {targets.project} is being released")
+        return exit_code
     problems = list(drift([state for state, _ in found], history.newest(copy for _, copy in found)))
     for problem in problems:
         say(f"warning: {problem}")

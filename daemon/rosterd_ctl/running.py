@@ -18,6 +18,11 @@ DIGEST: Final = "org.rosterd.digest"
 ROOT: Final = "/var/lib/rosterctl"
 
 
+def lock_of(project: str) -> str:
+    """Return the name of the container that runs on each host while a project is being released."""
+    return f"rosterd-lock-{project}"
+
+
 def folder_of(project: str) -> str:
     """Return the folder of a host that has a project's history, shipped files and new data folders."""
     return f"{ROOT}/projects/{project}"

@@ -16,7 +16,7 @@ from tests.e2e.quick_start import documented, failed
 from tests.e2e.readme import containers, until_served
 from tests.support.polling import until
 
-pytestmark = needs_lab
+pytestmark = [needs_lab, pytest.mark.minutes]
 
 PAGE = "docs/releases.md"
 SHOP, NOTES = "shop.example.org/orders", "notes.example.org/"

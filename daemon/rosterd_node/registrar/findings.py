@@ -101,7 +101,7 @@ def _of_label(container: str, key: str, labels: Mapping[str, str], sites: Collec
     elif is_known:
         return
     elif (protection := protection_in_label(meaning, labels[key])) and is_on(labels[key]):
-        needed = "a password or a login" if protection == LOGIN_WORD else f"that {protection}"
+        needed = "a password or a login" if protection == LOGIN_WORD else f"the setting `{protection}`"
         reason = (
             f"label {label} protects nothing, and the whole cluster can read it. Unless its service has {needed}, the "
             f"container gets no requests: {right_label(protection, key.removesuffix(meaning))}"
