@@ -8,6 +8,9 @@ from rosterd_ctl.checkout import Checkout, Selection
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import Storage
 from rosterd_ctl.sources import Sources
+from tests.e2e.lab import needs_lab
+
+pytestmark = needs_lab
 
 PROJECT = """name: shop
 x-rosterd: {hosts: [ssh://web1]}
@@ -23,7 +26,7 @@ services:
 
 
 @pytest.fixture(autouse=True)
-def project(engine, tmp_path, monkeypatch):  # noqa: ARG001  it brings the newest Compose
+def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("compose.yaml").write_text(PROJECT)
     Path(".env").write_text("KEY='a$b'\n")
