@@ -232,7 +232,8 @@ class Evidence:
 
     def _record(self, route: Route) -> Record:
         """When there are too many routes, the one that has gone longest without a request is forgotten."""
-        record = self.routes[route] = self.routes.pop(route, None) or Record()
+        record = self.routes.pop(route) if route in self.routes else Record()
+        self.routes[route] = record
         if len(self.routes) > MAX_ROUTES:
             del self.routes[next(iter(self.routes))]
         return record
