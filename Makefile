@@ -45,7 +45,7 @@ test: options = --forks=8
 unit: ## Run the tests that start no other program of the product
 unit: options = --forks=3
 
-scenarios: ## Run the slow tests of the whole daemon: drains, crashes, certificates, key rotation
+scenarios: ## Run the slow tests of the whole daemon: edits, routes, drains, crashes, certificates, key rotation
 scenarios: options = -n 8 --dist loadfile $(S)
 
 examples: ## Run each documented command, the examples and the demo, as a reader does

@@ -37,8 +37,8 @@ SUITES: Final = (
         (
             f"{_SCENARIOS}/test_daemon_runtime.py",
             f"{_SCENARIOS}/test_drain.py",
-            f"{_INTEGRATION}/test_tcp_services.py",
-            f"{_INTEGRATION}/test_routes.py",
+            f"{_SCENARIOS}/test_tcp_services.py",
+            f"{_SCENARIOS}/test_routes.py",
         ),
         "changes over the runtime API",
     ),
@@ -46,9 +46,9 @@ SUITES: Final = (
         "reload",
         (
             f"{_INTEGRATION}/test_reload.py",
-            f"{_INTEGRATION}/test_kept_health.py",
+            f"{_SCENARIOS}/test_kept_health.py",
             f"{_SCENARIOS}/test_daemon_health.py",
-            f"{_INTEGRATION}/test_daemon_edits.py",
+            f"{_SCENARIOS}/test_daemon_edits.py",
             f"{_SCENARIOS}/test_daemon_healing.py",
             f"{_SCENARIOS}/test_daemon_restraint.py",
             f"{_INTEGRATION}/test_daemon_start.py",
@@ -60,7 +60,7 @@ SUITES: Final = (
     Suite(
         "template",
         (
-            f"{_INTEGRATION}/test_template.py",
+            f"{_SCENARIOS}/test_template.py",
             f"{_EXAMPLES}/test_examples.py",
             f"{_EXAMPLES}/test_ported_templates.py",
             f"{_EXAMPLES}/test_text_by_servers.py",
