@@ -47,6 +47,8 @@ class Release:
     project: Project | None = None
     replaced: tuple[str, ...] = ()
     removed: tuple[str, ...] = ()
+    hosts: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Where each service was started."""
     completed: tuple[str, ...] = ()
     """The services that did their work and ended, with exit code 0. They are not missed afterwards."""
 

@@ -14,11 +14,11 @@ import click
 from rosterd_ctl import history, settings
 from rosterd_ctl.checkout import Checkout, Targets
 from rosterd_ctl.console import confirm, print_table, say
+from rosterd_ctl.drift import drift
 from rosterd_ctl.engine import in_parallel
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.history import Release
 from rosterd_ctl.hosts import BALANCER, balancer_among, members, reachable
-from rosterd_ctl.plan import drift
 from rosterd_ctl.running import lock_of
 
 

@@ -9,6 +9,7 @@ from enum import Enum
 
 from rosterd_ctl import checks
 from rosterd_ctl.definitions import Definitions
+from rosterd_ctl.drift import drift
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.history import History
 from rosterd_ctl.placement import place, shipped_path
@@ -296,25 +297,3 @@ class _Planner:
             yield f"{name} is not part of this release, and is stopped; its volumes stay"
         for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
             yield f"{name} has left the file and does not respond: its containers keep their version if it returns"
-
-
-def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
-    """Yield how the hosts differ from the last kept release, as after a `docker compose up` or a crash."""
-    if history.unfinished:
-        release = history.unfinished
-        yield f"release {release.number} by {release.person} is unfinished: if its run has died, deploy again"
-        return
-    if history.current is None:
-        return
-    kept = [each.number for each in history.kept]
-    for name, service in history.current.services.items():
-        running = [(host, each) for host in hosts for each in host.running(name)]
-        if service.kind is not Kind.MIGRATION and not any(history.in_service(host, name) for host in hosts):
-            yield f"{name} is not running"
-        last_replaced = max((each.number for each in history.kept if name in each.replaced), default=None)
-        for host, container in running:
-            if container.status != "running" or container.health == "unhealthy":
-                state = "unhealthy" if container.status == "running" else container.status
-                yield f"{container.name} on {host.name} is {state}: see `rosterctl logs {name}`"
-            if last_replaced and container.release != last_replaced:
-                yield f"{container.name} on {host.name} is not of release {kept[-1]}: a deploy replaces it"

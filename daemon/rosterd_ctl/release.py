@@ -206,6 +206,7 @@ class _Releaser:
             project=plan.result,
             replaced=tuple(each.service.name for each in plan.steps if each.service.kind in (Kind.SITE, Kind.WORKER)),
             removed=tuple(plan.removed),
+            hosts={step.service.name: tuple(step.replicas) for step in plan.steps},
         )
 
 

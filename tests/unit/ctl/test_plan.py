@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd_ctl.drift import drift
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.history import RESTORABLE, Outcome, history_in
-from rosterd_ctl.plan import Action, drift
+from rosterd_ctl.plan import Action
 from rosterd_ctl.project import Image, Mount, Storage
 from rosterd_ctl.running import CONFIG_HASH, Container
 from tests.unit.ctl.world import World, bind, port, volume
@@ -71,6 +72,12 @@ def test_containers_of_a_release_that_was_not_kept_are_noticed_and_replaced(runn
     running.deploy(outcome=Outcome.UNDONE)
     assert len(list(drift(list(running.hosts.values()), running.history))) == 3
     assert running.steps() == RELEASE
+
+
+def test_replica_that_is_missing_on_one_host_is_noticed(running):
+    running.remove("web2", "web")
+    (problem,) = drift(list(running.hosts.values()), running.history)
+    assert "web2" in problem
 
 
 def test_unchanged_container_of_plain_compose_keeps_running(world):

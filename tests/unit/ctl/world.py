@@ -77,7 +77,8 @@ class World:
                         ports=tuple(service.fixed_ports),
                     )
         replaced = tuple(each.service.name for each in plan.steps if each.service.kind in (Kind.SITE, Kind.WORKER))
-        release = Release(number, "", "", "", {}, project=plan.result, replaced=replaced)
+        hosts = {each.service.name: tuple(each.replicas) for each in plan.steps}
+        release = Release(number, "", "", "", {}, project=plan.result, replaced=replaced, hosts=hosts)
         history = self.history.begun(release, plan.wanted.placement.layout).with_outcome(outcome)
         self.history = history_in(text_of(history).encode(), "")
 
