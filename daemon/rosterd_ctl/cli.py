@@ -141,12 +141,19 @@ def setup(*, yes: bool) -> None:
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_of_release
 @click.option("--skip-init", is_flag=True, help="Run no migration")
+@click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
 def deploy(*, services: Sequence[str], dry_run: bool, yes: bool, skip_init: bool, **judging: Any) -> None:  # noqa: ANN401
     """Release the project, and undo that if it is worse.
 
     It builds, migrates, switches the sites, and replaces the workers. A service with data changes only if it is named.
     """
-    release.deploy(Checkout(_selection()), services, release.Options(Judging(**judging), dry_run, yes, skip_init))
+    options = release.Options(Judging(**judging), dry_run, yes, skip_init)
+    if not options.judging.is_rollback:
+        release.deploy(Checkout(_selection()), services, options)
+    elif services:
+        raise Refused("a rollback is for the whole project: name no service")
+    else:
+        release.rollback(Checkout(_selection()), None, options)
 
 
 @app.command(params=_project_options("-f", "--file"))
