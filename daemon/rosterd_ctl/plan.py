@@ -106,12 +106,15 @@ class _Planner:
         self._refuse_obstacles(created)
         untouched = [each for each in self._services.values() if each not in created]
         behind = {each.name for each in untouched if not self._is_current(each)}
+        # A rollback has to know a database of plain Compose too, to lead the other hosts there.
+        adopted = {each.name for each in untouched if each.kind is Kind.DATA and not self._is_missing(each)}
+        adopted -= self._released.services.keys()
         others = self._released.services.keys() - self._services.keys() - set(removed)
         still_there = {name for name in others if any(host.of(name) for host in self._hosts)}
         stepped = {step.service.name for step in steps}
         return Plan(
             wanted=self._wanted,
-            result=self._project.with_services_of(self._released, behind | still_there),
+            result=self._project.with_services_of(self._released, (behind - adopted) | still_there),
             steps=steps,
             removed=removed,
             left={each.name: self._why_left(each) for each in untouched if each.name not in stepped},

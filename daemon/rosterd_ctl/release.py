@@ -196,12 +196,15 @@ class _Releaser:
         raise Refused(f"no host has {path} any more: check out that release's commit, and deploy it")
 
     def _record_of(self, plan: Plan, target: Release | None) -> Release:
+        running = {fingerprint for state in self.states for fingerprint in state.fingerprints.values()}
+        running.update(step.service.image.fingerprint for step in plan.steps)
+        services = sorted(plan.result.services.items())
         return Release(
             number=self.history.next_number,
             time=datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
             person=self._checkout.person(),
             commit=target.commit if target else self._checkout.commit(),
-            images={name: str(each.image) for name, each in sorted(plan.result.services.items())},
+            images={name: str(each.image) for name, each in services if each.image.fingerprint in running},
             rollback_to=target.number if target else None,
             project=plan.result,
             replaced=tuple(each.service.name for each in plan.steps if each.service.kind in (Kind.SITE, Kind.WORKER)),

@@ -8,7 +8,7 @@ from rosterd_ctl.drift import drift
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.history import RESTORABLE, Outcome, history_in
 from rosterd_ctl.plan import Action
-from rosterd_ctl.project import Image, Mount, Storage
+from rosterd_ctl.project import Image, Mount, Port, Storage
 from rosterd_ctl.running import CONFIG_HASH, Container
 from tests.unit.ctl.world import World, bind, port, volume
 
@@ -162,6 +162,17 @@ def test_second_host_reaches_the_database_once_its_port_is_applied(running):
     running.deploy("db")
     services = running.plan().wanted.document(running.hosts["web2"], 3)["services"]
     assert (list(services), services["web"]["extra_hosts"]) == (["web"], ["db:10.8.0.1"])
+
+
+def test_rollback_leads_to_a_database_that_plain_compose_has_started(world):
+    world.services["web"]["environment"] = {"DB_HOST": "db"}
+    world.services["db"]["ports"] = [port(5432, "10.8.0.1")]
+    world.run("web1", "db", Mount(Storage.VOLUME, "shop_db", "/pg"), ports=(Port("10.8.0.1", 5432),))
+    world.deploy()
+    world.rebuild()
+    world.deploy()
+    plan = world.plan(project=world.history.rollback_target(None)[1], is_rollback=True, runs_migrations=False)
+    assert plan.wanted.document(world.hosts["web2"], 3)["services"]["web"]["extra_hosts"] == ["db:10.8.0.1"]
 
 
 # --- data --------------------------------------------------------------------------------------------------------
