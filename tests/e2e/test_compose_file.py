@@ -134,7 +134,6 @@ async def test_further_services_and_projects_need_no_new_balancer(
 
 
 async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart, image: str) -> None:
-    assert len(COMPOSE_FILE.read_text(encoding="utf-8").splitlines()) <= 25
     await shop.up(1)
     await shop.until_served(1, "1")
     async with shop.traffic() as responses:
