@@ -96,8 +96,8 @@ def test_deploy_drain_and_maintenance_cover_a_second_site(tmp_path):
         balancer.until(lambda: ask(balancer, "GET /admin").version == "1-admin", "the second site")
         wait_status(balancer, 200, "shop")
         with visitors([balancer], ["GET /", "GET /admin"]) as answers:
-            run = Run(site, "bad", {"(?!CHECK).*": 500}, ["--watch=20"])
-            assert (run.finish(), "/admin gets 500" in run.messages) == (1, True), run.messages
+            run = Run(site, "bad", {"GET /admin": 500}, ["--watch=20"])
+            assert (run.finish(), "/admin got 500" in run.messages) == (1, True), run.messages
             run = Run(site, "typo", tags={"other.hosts": "a..test"}, options=[SHORT_WAIT])
             assert (run.finish(), "other.hosts" in run.messages) == (1, True), run.messages
             run = Run(site, "2", {"CHECK /": 500}, ["--watch=1"], {"admin.check": "/up"})
