@@ -28,6 +28,7 @@ from tools.dist import build_rosterd, build_sdist, build_serf_rpc
 DAEMON: Final = TREE / "daemon"
 SHARE: Final = f"rosterd-{__version__}.data/data/share"
 SHARED: Final = {
+    "man/man1/rosterctl.1": "docs/man/rosterctl.1",
     "man/man1/rosterd.1": "docs/man/rosterd.1",
     **{f"doc/rosterd/docs/{one.name}": f"docs/{one.name}" for one in TREE.glob("docs/*.md")},
     "rosterd/errors/503.http": "haproxy/errors/503.http",
@@ -84,7 +85,7 @@ def test_wheel_has_exactly_the_files_of_the_daemon_and_of_its_installation(wheel
     """They are the packages, the manual page, template, settings and units."""
     files = [
         Path(folder, name)
-        for package in ("rosterd", "rosterd_node", "serf_rpc")
+        for package in ("rosterd", "rosterd_ctl", "rosterd_node", "serf_rpc")
         for folder, _, names in os.walk(DAEMON / package, followlinks=True)  # the template's fragments are linked
         for name in names
     ]
