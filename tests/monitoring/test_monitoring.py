@@ -55,7 +55,7 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         made.remove(goes)
         made.get()
         assert made.get("refused_as_no_host!")[0] == 400
-        of_traffic = {"rosterd_requests_waiting", "rosterd_requests_refused_total"}
+        of_traffic = {"rosterd_requests_waiting", "rosterd_requests_refused_total", "rosterd_retries_total"}
         made.until(lambda: of_traffic <= names(scraped(made)), "the first figures of traffic")
         yield made
 
