@@ -3,7 +3,7 @@
 #   make deb
 #   docker build -t rosterd-systemd -f compose/systemd.Dockerfile dist
 #
-# docs/containers.md says which rights such a container needs. Those of compose/Dockerfile need none.
+# docs/setups/images.md says which rights such a container needs. Those of compose/Dockerfile need none.
 FROM debian:trixie-slim
 COPY rosterd_*.deb rosterd-node_*.deb /packages/
 RUN apt-get update -qq \

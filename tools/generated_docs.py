@@ -1,11 +1,11 @@
 """Writes the parts of the documentation that are made from code: `python -m tools.generated_docs`.
 
-- `docs/settings.md`, from the settings classes;
-- `docs/metrics.md`, from the metrics themselves;
+- `docs/reference/settings.md`, from the settings classes;
+- `docs/reference/metrics.md`, from the metrics themselves;
 - `daemon/rosterd/admin/openapi.json`, from the shapes of the answers;
-- the diagram of the Serf session in `docs/design.md`, from its transition table;
-- the results in `docs/bench.md`, from `docs/bench/results.json`;
-- the guide that the daemon serves, `help.html`, from `docs/troubleshooting.md` (`tools/guide_page.py`);
+- the diagram of the Serf session in `docs/project/design.md`, from its transition table;
+- the results in `docs/project/benchmark.md`, from `docs/bench/results.json`;
+- the guide that the daemon serves, `help.html`, from `docs/guide/troubleshooting.md` (`tools/guide_page.py`);
 - the manual page `docs/man/rosterd.1`, from the help of the command line (`tools/man_page.py`).
 
 `tests/tree/test_docs.py` checks that they match the code. Explanations are written by hand.
@@ -107,7 +107,7 @@ OPEN_LABELS: Final = {
 
 
 def settings_page() -> str:
-    """Return the content of `docs/settings.md`."""
+    """Return the content of `docs/reference/settings.md`."""
     schema = Settings.model_json_schema()
     classes: Mapping[str, Schema] = schema["$defs"]
     parts = [OPENING]
@@ -245,7 +245,7 @@ def _meaning(field: Schema) -> str:
 
 
 def metrics_page() -> str:
-    """Return the content of `docs/metrics.md`."""
+    """Return the content of `docs/reference/metrics.md`."""
     current = MetricsCollector(Metrics(), overview_of(at_work()), (), {("nodes", "allow"): 1}).collect()
     families = sorted(compat.with_old_metrics(current), key=_metric_name)
     return METRICS_OPENING + "".join(map(_metric_row, families))

@@ -1,4 +1,4 @@
-"""Makes `/help.html` from `docs/troubleshooting.md`.
+"""Makes `/help.html` from `docs/guide/troubleshooting.md`.
 
 During an outage the manual may be out of reach, but the balancer is not. Links to other pages become plain text.
 """
@@ -19,7 +19,7 @@ MARKDOWN: Final = MarkdownIt("commonmark").enable("table")
 FRAME: Final = """\
 <!doctype html>
 <html lang="en">
-<!-- Made by `python -m tools.generated_docs` from docs/troubleshooting.md. -->
+<!-- Made by `python -m tools.generated_docs` from docs/guide/troubleshooting.md. -->
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">

@@ -1,7 +1,7 @@
 """Makes the manual page of `rosterd` from its own help: `tools/generated_docs.py` writes it to `docs/man/rosterd.1`.
 
 Names, options and their help come from the command line, files and their meaning from the settings, exit codes from
-`docs/exit-codes.md`. This module has the rest. The text is roff with the macros of man(7).
+`docs/reference/exit-codes.md`. This module has the rest. The text is roff with the macros of man(7).
 """
 
 from __future__ import annotations

@@ -65,7 +65,7 @@ _JSON: Final = "application/json"
 
 _EVENT: Final = {
     "title": "Event",
-    "description": "One event, with the fields that docs/log-events.md lists for its name.",
+    "description": "One event, with the fields that docs/reference/log-events.md lists for its name.",
     "type": "object",
     "required": ["event", "level"],
     "properties": {

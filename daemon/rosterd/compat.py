@@ -1,4 +1,4 @@
-"""The names of earlier releases, which keep working. docs/upgrade.md lists them for users.
+"""The names of earlier releases, which keep working. docs/project/upgrade-notes.md lists them for users.
 
 The edges of the program apply these tables: loading settings, template variables, HTTP responses, the log, and the
 client of the commands. All other code knows only current names. To rename something public, add a row here.

@@ -1,4 +1,4 @@
-"""All exceptions of the project, and the exit code of each branch, which docs/exit-codes.md lists.
+"""All exceptions of the project, and the exit code of each branch, which docs/reference/exit-codes.md lists.
 
 Raise the narrowest class. Its text names the key, file, member or address, and the remedy if there is one. Adapters
 convert the exceptions of libraries to these classes, so that `except RosterdError` is enough everywhere else.

@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: 'HAProxy does not answer rosterd'
           description: 'The configuration file stays up to date, so that HAProxy can start from it.'
-          runbook: docs/troubleshooting.md#haproxy-is-lost
+          runbook: docs/guide/troubleshooting.md#haproxy-is-lost
       - alert: RosterdActionsRefused
         expr: 'sum by (instance, action) (increase(rosterd_runtime_actions_total{result="failed"}[10m])) > 0'
         labels:
@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: 'HAProxy rejects {{ $labels.action }} at run time'
           description: 'It is reloaded instead.'
-          runbook: docs/troubleshooting.md#too-many-reloads
+          runbook: docs/guide/troubleshooting.md#too-many-reloads
       - alert: RosterdTurnsFailed
         expr: increase(rosterd_reconcile_errors_total[15m]) > 0
         labels:
@@ -26,4 +26,4 @@ groups:
         annotations:
           summary: 'a reconciliation raised an unexpected error'
           description: 'The loop continues. The log has a reconcile.failed with a traceback.'
-          runbook: docs/troubleshooting.md#reconciliation-fails
+          runbook: docs/guide/troubleshooting.md#reconciliation-fails

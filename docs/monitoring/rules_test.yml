@@ -23,7 +23,7 @@ tests:
             exp_annotations:
               summary: 'too many requests of shop fail'
               description: 'Its servers pass their checks, but more than services.degraded_ratio of the requests get a 5xx response.'
-              runbook: 'docs/troubleshooting.md#a-service-is-degraded'
+              runbook: 'docs/guide/troubleshooting.md#a-service-is-degraded'
       - eval_time: 7m
         alertname: RosterdServiceDegraded
         exp_alerts: []
@@ -46,7 +46,7 @@ tests:
             exp_annotations:
               summary: 'orders for 2 names fail'
               description: 'rosterd status gives the names, the reasons and the next attempts.'
-              runbook: 'docs/troubleshooting.md#an-automatic-certificate-is-missing'
+              runbook: 'docs/guide/troubleshooting.md#an-automatic-certificate-is-missing'
   - interval: 1m
     input_series:
       - series: 'rosterd_acme_names{state="overdue", instance="b1", job="rosterd"}'
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: 'the certificates of 2 names have not been renewed'
               description: 'Under a sixth of their lifetime is left: 15 of 90 days. Then browsers refuse the sites.'
-              runbook: 'docs/troubleshooting.md#an-automatic-certificate-is-missing'
+              runbook: 'docs/guide/troubleshooting.md#an-automatic-certificate-is-missing'
   - interval: 1m
     input_series:
       - series: 'rosterd_certificate_expiry_timestamp_seconds{file="site.pem", instance="b1", job="rosterd"}'
@@ -86,7 +86,7 @@ tests:
             exp_annotations:
               summary: 'the certificate site.pem expires in 13d 22h 50m 0s'
               description: 'It should have been renewed by now. Look at the log of the ACME client.'
-              runbook: 'docs/troubleshooting.md#a-certificate-is-rejected-or-expires'
+              runbook: 'docs/guide/troubleshooting.md#a-certificate-is-rejected-or-expires'
   - interval: 1m
     input_series:
       - series: 'rosterd_certificate_expiry_timestamp_seconds{file="site.pem", instance="b1", job="rosterd"}'
@@ -106,7 +106,7 @@ tests:
             exp_annotations:
               summary: 'the certificate site.pem expires in 2d 23h 40m 0s'
               description: 'From then on, browsers refuse the site.'
-              runbook: 'docs/troubleshooting.md#a-certificate-is-rejected-or-expires'
+              runbook: 'docs/guide/troubleshooting.md#a-certificate-is-rejected-or-expires'
   - interval: 1m
     input_series:
       - series: 'rosterd_certificates_rejected{instance="b1", job="rosterd"}'
@@ -125,7 +125,7 @@ tests:
             exp_annotations:
               summary: '2 files of certificates cannot be used'
               description: 'HAProxy keeps the certificates that it has. rosterd status names the files and the reasons.'
-              runbook: 'docs/troubleshooting.md#a-certificate-is-rejected-or-expires'
+              runbook: 'docs/guide/troubleshooting.md#a-certificate-is-rejected-or-expires'
   - interval: 1m
     input_series:
       - series: 'up{instance="b1", job="rosterd"}'
@@ -144,7 +144,7 @@ tests:
             exp_annotations:
               summary: 'rosterd does not answer'
               description: 'HAProxy continues with the servers that it has; changes of the cluster do not reach it.'
-              runbook: 'docs/troubleshooting.md#rosterd-does-not-answer'
+              runbook: 'docs/guide/troubleshooting.md#rosterd-does-not-answer'
   - interval: 1m
     input_series:
       - series: 'rosterd_ready{instance="b1", job="rosterd"}'
@@ -163,7 +163,7 @@ tests:
             exp_annotations:
               summary: 'rosterd is not ready'
               description: 'No complete state has been applied, HAProxy does not respond, or the member table is stale.'
-              runbook: 'docs/troubleshooting.md#rosterd-is-not-ready'
+              runbook: 'docs/guide/troubleshooting.md#rosterd-is-not-ready'
   - interval: 1m
     input_series:
       - series: 'rosterd_agent_up{instance="b1", job="rosterd"}'
@@ -182,7 +182,7 @@ tests:
             exp_annotations:
               summary: 'the Serf agent does not answer'
               description: 'The last known members keep serving.'
-              runbook: 'docs/troubleshooting.md#the-agent-is-lost'
+              runbook: 'docs/guide/troubleshooting.md#the-agent-is-lost'
   - interval: 1m
     input_series:
       - series: 'rosterd_haproxy_up{instance="b1", job="rosterd"}'
@@ -201,7 +201,7 @@ tests:
             exp_annotations:
               summary: 'HAProxy does not answer rosterd'
               description: 'The configuration file stays up to date, so that HAProxy can start from it.'
-              runbook: 'docs/troubleshooting.md#haproxy-is-lost'
+              runbook: 'docs/guide/troubleshooting.md#haproxy-is-lost'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_up{instance="b1", job="rosterd", service="nodes"}'
@@ -225,7 +225,7 @@ tests:
             exp_annotations:
               summary: 'no server of nodes serves'
               description: 'No server of the service passes its check: clients get 503.'
-              runbook: 'docs/troubleshooting.md#a-service-does-not-serve'
+              runbook: 'docs/guide/troubleshooting.md#a-service-does-not-serve'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_up{instance="b1", job="rosterd", service="blog"}'
@@ -250,7 +250,7 @@ tests:
             exp_annotations:
               summary: 'the containers of blog were stopped'
               description: 'Clients get 503. Start the containers again, or run rosterd forget.'
-              runbook: 'docs/troubleshooting.md#a-site-was-removed'
+              runbook: 'docs/guide/troubleshooting.md#a-site-was-removed'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_up{instance="b1", job="rosterd", service="nodes"}'
@@ -274,7 +274,7 @@ tests:
             exp_annotations:
               summary: '70% of the servers of nodes are up'
               description: 'The health checks of the others fail. rosterd status --unhealthy lists them.'
-              runbook: 'docs/troubleshooting.md#a-server-is-down'
+              runbook: 'docs/guide/troubleshooting.md#a-server-is-down'
   - interval: 1m
     input_series:
       - series: 'rosterd_guard_engaged{instance="b1", job="rosterd"}'
@@ -293,7 +293,7 @@ tests:
             exp_annotations:
               summary: 'the isolation guard is engaged'
               description: "This balancer may be cut off from the cluster; no failed member's server is removed."
-              runbook: 'docs/troubleshooting.md#the-guard-is-engaged'
+              runbook: 'docs/guide/troubleshooting.md#the-guard-is-engaged'
   - interval: 1m
     input_series:
       - series: 'rosterd_members_quarantined{instance="b1", job="rosterd"}'
@@ -312,7 +312,7 @@ tests:
             exp_annotations:
               summary: '3 members do not parse'
               description: 'They do not serve, or only for policy.quarantine_hold_s with their last valid line.'
-              runbook: 'docs/troubleshooting.md#a-member-is-quarantined'
+              runbook: 'docs/guide/troubleshooting.md#a-member-is-quarantined'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_barred{instance="b1", job="rosterd", service="nodes"}'
@@ -332,7 +332,7 @@ tests:
             exp_annotations:
               summary: '3 servers of nodes are barred'
               description: 'Their addresses or ports are not allowed.'
-              runbook: 'docs/troubleshooting.md#a-server-is-barred'
+              runbook: 'docs/guide/troubleshooting.md#a-server-is-barred'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_displaced{instance="b1", job="rosterd", service="nodes"}'
@@ -352,7 +352,7 @@ tests:
             exp_annotations:
               summary: '3 servers of nodes are displaced'
               description: 'Another member has their address and port.'
-              runbook: 'docs/troubleshooting.md#a-server-is-displaced'
+              runbook: 'docs/guide/troubleshooting.md#a-server-is-displaced'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_damped{instance="b1", job="rosterd", service="nodes"}'
@@ -372,7 +372,7 @@ tests:
             exp_annotations:
               summary: '3 servers of nodes change too often'
               description: 'They do not serve until their members have not changed for a while.'
-              runbook: 'docs/troubleshooting.md#a-server-is-damped'
+              runbook: 'docs/guide/troubleshooting.md#a-server-is-damped'
   - interval: 1m
     input_series:
       - series: 'rosterd_config_candidate_rejected{instance="b1", job="rosterd"}'
@@ -391,7 +391,7 @@ tests:
             exp_annotations:
               summary: 'an edit of settings or template is not applied'
               description: 'The last known good ones are. rosterd status has the error.'
-              runbook: 'docs/troubleshooting.md#an-edit-is-rejected'
+              runbook: 'docs/guide/troubleshooting.md#an-edit-is-rejected'
   - interval: 1m
     input_series:
       - series: 'rosterd_apply_failing{instance="b1", job="rosterd"}'
@@ -410,7 +410,7 @@ tests:
             exp_annotations:
               summary: 'a change cannot be applied'
               description: 'HAProxy continues with what it runs; the daemon retries the change.'
-              runbook: 'docs/troubleshooting.md#a-change-cannot-be-applied'
+              runbook: 'docs/guide/troubleshooting.md#a-change-cannot-be-applied'
   - interval: 1m
     input_series:
       - series: 'rosterd_reloads_total{instance="b1", job="rosterd", result="failed"}'
@@ -430,7 +430,7 @@ tests:
             exp_annotations:
               summary: 'reloads of HAProxy fail'
               description: '2 in ten minutes.'
-              runbook: 'docs/troubleshooting.md#a-change-cannot-be-applied'
+              runbook: 'docs/guide/troubleshooting.md#a-change-cannot-be-applied'
   - interval: 1m
     input_series:
       - series: 'rosterd_runtime_actions_total{instance="b1", job="rosterd", result="failed", action="add_server"}'
@@ -451,7 +451,7 @@ tests:
             exp_annotations:
               summary: 'HAProxy rejects add_server at run time'
               description: 'It is reloaded instead.'
-              runbook: 'docs/troubleshooting.md#too-many-reloads'
+              runbook: 'docs/guide/troubleshooting.md#too-many-reloads'
   - interval: 1m
     input_series:
       - series: 'rosterd_reloads_total{instance="b1", job="rosterd", result="done"}'
@@ -471,7 +471,7 @@ tests:
             exp_annotations:
               summary: 'HAProxy is reloaded often'
               description: '30 times in ten minutes; changes of servers need none.'
-              runbook: 'docs/troubleshooting.md#too-many-reloads'
+              runbook: 'docs/guide/troubleshooting.md#too-many-reloads'
   - interval: 1m
     input_series:
       - series: 'rosterd_haproxy_old_workers{instance="b1", job="rosterd"}'
@@ -496,7 +496,7 @@ tests:
             exp_annotations:
               summary: '7 old workers still run'
               description: 'They keep connections that do not end, and hold up a reload.'
-              runbook: 'docs/troubleshooting.md#old-workers-stay'
+              runbook: 'docs/guide/troubleshooting.md#old-workers-stay'
   - interval: 1m
     input_series:
       - series: 'rosterd_sessions_cut_total{instance="b1", job="rosterd"}'
@@ -515,7 +515,7 @@ tests:
             exp_annotations:
               summary: 'sessions were cut'
               description: '4 had not finished at the end of proxy.drain_timeout_s.'
-              runbook: 'docs/troubleshooting.md#sessions-are-cut'
+              runbook: 'docs/guide/troubleshooting.md#sessions-are-cut'
   - interval: 1m
     input_series:
       - series: 'rosterd_reconcile_errors_total{instance="b1", job="rosterd"}'
@@ -534,7 +534,7 @@ tests:
             exp_annotations:
               summary: 'a reconciliation raised an unexpected error'
               description: 'The loop continues. The log has a reconcile.failed with a traceback.'
-              runbook: 'docs/troubleshooting.md#reconciliation-fails'
+              runbook: 'docs/guide/troubleshooting.md#reconciliation-fails'
   - interval: 1m
     input_series:
       - series: 'rosterd_loop_lag_seconds_count{instance="b1", job="rosterd"}'
@@ -555,7 +555,7 @@ tests:
             exp_annotations:
               summary: 'the event loop of rosterd is late'
               description: '10 times by more than 0.5 s in 10 minutes. The event loop.lagged says whether the machine is too busy.'
-              runbook: 'docs/troubleshooting.md#the-loop-is-late'
+              runbook: 'docs/guide/troubleshooting.md#the-loop-is-late'
   - interval: 1m
     input_series:
       - series: 'rosterd_servers_digest{instance="b1", job="rosterd"}'
@@ -575,7 +575,7 @@ tests:
             exp_annotations:
               summary: 'balancers of the job rosterd serve different servers'
               description: 'rosterd balancers says which, in which services, and for how long.'
-              runbook: 'docs/troubleshooting.md#balancers-differ'
+              runbook: 'docs/guide/troubleshooting.md#balancers-differ'
   # An edit of the blog reaches all balancers within three minutes; one of the shop does not.
   - interval: 1m
     input_series:
@@ -599,7 +599,7 @@ tests:
             exp_annotations:
               summary: 'the rules of shop differ between balancers'
               description: 'The site may be open on one of them. rosterd balancers says which.'
-              runbook: 'docs/troubleshooting.md#balancers-differ'
+              runbook: 'docs/guide/troubleshooting.md#balancers-differ'
   # Nodes come and go for 20 minutes, and each balancer is read at another moment. Then one balancer misses the last change.
   - interval: 1m
     input_series:
@@ -620,4 +620,4 @@ tests:
             exp_annotations:
               summary: 'balancers of the job rosterd serve different servers'
               description: 'rosterd balancers says which, in which services, and for how long.'
-              runbook: 'docs/troubleshooting.md#balancers-differ'
+              runbook: 'docs/guide/troubleshooting.md#balancers-differ'

@@ -1,4 +1,4 @@
-"""The settings of docs/servers.md, with real clients and servers, through joins, drains, reloads and leaves."""
+"""The settings of docs/reference/traffic.md, with real clients and servers, through joins, drains, reloads and leaves."""
 
 import asyncio
 import http.client

@@ -1,4 +1,4 @@
-"""A real HAProxy accepts the rendered configurations, also with each template of docs/template.md."""
+"""A real HAProxy accepts the rendered configurations, also with each template of docs/reference/templates.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Compose file with sidecars of docs/compose.md, and the files that were released for that set-up."""
+"""The Compose file with sidecars of docs/setups/sidecars.md, and the files that were released for that set-up."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def logs(shop: QuickStart, service: str) -> str:
 
 @pytest.fixture
 def blog(shop: QuickStart, image: str, tmp_path: Path) -> Iterator[QuickStart]:
-    text = documented("docs/compose.md", "yaml")[0].replace("my-blog", "${IMAGE}").replace("shop_", f"{shop.project}_")
+    text = documented("docs/setups/sidecars.md", "yaml")[0].replace("my-blog", "${IMAGE}").replace("shop_", f"{shop.project}_")
     (tmp_path / "blog.yaml").write_text(text)
     made = QuickStart(tmp_path, f"{image}:2", shop.command, tmp_path / "blog.yaml")
     yield made
@@ -103,7 +103,7 @@ async def test_further_services_and_projects_need_no_new_balancer(
         await shop.compose("exec", "-T", "balancer", "rosterd", "balancers")
 
         (app,) = await shop.containers("app")
-        example = documented("docs/compose.md", "toml")[0].replace('"localhost"', '"shop"')
+        example = documented("docs/setups/sidecars.md", "toml")[0].replace('"localhost"', '"shop"')
         example = example.replace("192.0.2.10:8080", f"{await shop.address_of(app)}:8000")
         for host in ("old.example.org", "new.example.org"):  # the file is created, and then replaced
             edited = settings.with_suffix(".tmp")

@@ -1,4 +1,4 @@
-"""Containers on several hosts, set up by the commands of docs/scripts.md."""
+"""Containers on several hosts, set up by the commands of docs/setups/scripts.md."""
 
 from __future__ import annotations
 
@@ -176,10 +176,10 @@ def test_no_request_reaches_a_container_that_took_over_an_address(lab: Lab) -> N
 
 def test_host_is_restored_from_its_backup_and_upgraded(lab: Lab) -> None:
     old, app, new = add_hosts(lab, "old", "app", "new")
-    back_up = documented_with("docs/scripts.md", "./rosterd-host backup")
-    restore = documented_with("docs/scripts.md", "./rosterd-host restore")
-    upgrade = documented_with("docs/scripts.md", "./rosterd-host up")
-    rotate = documented_with("docs/host-reference.md", "keys rotate")
+    back_up = documented_with("docs/setups/scripts.md", "./rosterd-host backup")
+    restore = documented_with("docs/setups/scripts.md", "./rosterd-host restore")
+    upgrade = documented_with("docs/setups/scripts.md", "./rosterd-host up")
+    rotate = documented_with("docs/reference/hosts.md", "keys rotate")
     app.run(f"./rosterd-host join {old.run('./rosterd-host init')}")
     app.run("cd shop; docker compose up -d")
     until_served(lab, old, 1)

@@ -1,4 +1,4 @@
-"""The projects of docs/releases.md, from a laptop to bare hosts, over ssh and WireGuard."""
+"""The projects of docs/guide/deploys.md, from a laptop to bare hosts, over ssh and WireGuard."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.polling import until
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 
-PAGE = "docs/releases.md"
+PAGE = "docs/guide/deploys.md"
 SHOP, NOTES = "shop.example.org/orders", "notes.example.org/"
 
 

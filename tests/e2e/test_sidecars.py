@@ -21,7 +21,7 @@ def host(lab: Lab) -> Host:
 
 
 def test_other_projects_return_after_the_key_is_lost_and_stay_during_a_rotation(lab: Lab, host: Host) -> None:
-    blog = documented("docs/compose.md", "yaml")[0].replace("my-blog", "my-app")
+    blog = documented("docs/setups/sidecars.md", "yaml")[0].replace("my-blog", "my-app")
     for project, text in (("shop", COMPOSE_FILE.read_text(encoding="utf-8")), ("blog", blog)):
         (host.home / project).mkdir()
         (host.home / project / "compose.yaml").write_text(text)
@@ -56,7 +56,7 @@ def test_other_projects_return_after_the_key_is_lost_and_stay_during_a_rotation(
 
     # A registrar that starts in the middle of a rotation has the old key, and must not give it to the others.
     before = agents()
-    (rotation,) = (block for block in documented("docs/compose.md", "sh") if "keys rotate" in block)
+    (rotation,) = (block for block in documented("docs/setups/sidecars.md", "sh") if "keys rotate" in block)
     rotate, _, store = rotation.partition("&&")
     shop(f"{rotate}'")
     shop("docker compose restart registrar")

@@ -1,4 +1,4 @@
-"""docs/from-haproxy.md: a running `haproxy.cfg` becomes a template, and `rosterd check` names each next step.
+"""docs/setups/from-haproxy.md: a running `haproxy.cfg` becomes a template, and `rosterd check` names each next step.
 
 The page's own file gets the edits of the page. Three typical files in `tests/fixtures/running_haproxy` get the same
 edits by program.

@@ -1,4 +1,4 @@
-"""docs/install-by-hand.md: a web node with the agent's files of the page is a member, and can be drained."""
+"""docs/setups/by-hand.md: a web node with the agent's files of the page is a member, and can be drained."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ def cluster(request: pytest.FixtureRequest, packages: list[Path]) -> Iterator[Cl
 
 @pytest.fixture(scope="module")
 def served(cluster: Cluster) -> Served:
-    """A cluster, made from bare machines by the commands of docs/install.md."""
+    """A cluster, made from bare machines by the commands of docs/setups/debian.md."""
     webs = (cluster.web_node("web1"), cluster.web_node("web2"))
     balancer = cluster.machine("lb1")
     begin = time.monotonic()

@@ -1,4 +1,4 @@
-"""docs/install.md on whole machines: a cluster that two commands have made, under stops, upgrades and crashes.
+"""docs/setups/debian.md on whole machines: a cluster that two commands have made, under stops, upgrades and crashes.
 
 The tests share one cluster. Each restores it, except the last one, which removes the balancer's packages.
 """

@@ -1,4 +1,4 @@
-"""docs/tasks.md on booted machines: the commands of each task succeed, and their duration is printed."""
+"""docs/guide/settings.md on booted machines: the commands of each task succeed, and their duration is printed."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_web_node_is_added_and_removed(served: Served) -> None:
 
 @pytest.fixture(scope="module")
 def second(served: Served) -> Machine:
-    """A second balancer, set up with the commands of docs/install.md."""
+    """A second balancer, set up with the commands of docs/setups/debian.md."""
     install, join = shown("a-second-balancer", page=INSTALLATION).splitlines()
     machine = served.cluster.machine("lb2")
     for package in served.cluster.packages:

@@ -173,7 +173,7 @@ class Environment:
 
 @pytest.fixture(scope="module")
 def environment(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
-    """A new environment with the packages that docs/install-by-hand.md installs."""
+    """A new environment with the packages that docs/setups/by-hand.md installs."""
     made = Environment(tmp_path_factory.mktemp("environment"))
     subprocess.run([sys.executable, "-m", "venv", made.path], check=True, timeout=INSTALL_S)
     locked = TREE / "requirements" / "balancer.lock"

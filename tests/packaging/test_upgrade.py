@@ -1,4 +1,4 @@
-"""The commands of docs/upgrade.md under load: from the first release to this tree, and back.
+"""The commands of docs/project/upgrade-notes.md under load: from the first release to this tree, and back.
 
 The paths are those of the test, and it restarts the daemon itself. `make compat` has the details of an upgrade.
 """

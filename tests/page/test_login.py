@@ -17,7 +17,7 @@ SSO = {"service": "auth", "path": "/", "prefix": "/oauth2", "headers": ["X-Auth-
 
 @contextmanager
 def auth_server(provider, endpoint):
-    """Run oauth2-proxy with the options of docs/login.md."""
+    """Run oauth2-proxy with the options of docs/guide/access.md."""
     options = [
         *("--upstream=static://202", "--reverse-proxy", "--set-xauthrequest", "--skip-provider-button"),
         *("--provider=oidc", f"--oidc-issuer-url={provider.url}", f"--client-id={CLIENT_ID}", "--client-secret=none"),

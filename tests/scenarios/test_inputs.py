@@ -1,4 +1,4 @@
-"""Files as people save them, and input past the limits of docs/limits.md, given to the real commands."""
+"""Files as people save them, and input past the limits of docs/reference/limits.md, given to the real commands."""
 
 import json
 import os

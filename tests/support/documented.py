@@ -48,10 +48,10 @@ _LOCKED: Final = (
 _EXAMPLES: Final = ("web", "hosts", "canary", "sticky", "tls", "tcp", "lab", *_PORTED)
 
 FLOWS: Final[Mapping[str, Flow]] = {
-    "start": Flow(Start.NOTHING, ("docs/start.md",)),
-    "lab": Flow(Start.NOTHING, ("docs/lab.md",)),
-    "template": Flow(Start.INSTALLED, ("docs/template.md",)),
-    "tasks": Flow(Start.INSTALLED, ("docs/rolling.md", "docs/tasks.md", "docs/from-haproxy.md")),
+    "start": Flow(Start.NOTHING, ("docs/project/demo.md",)),
+    "lab": Flow(Start.NOTHING, ("docs/project/lab.md",)),
+    "template": Flow(Start.INSTALLED, ("docs/reference/templates.md",)),
+    "tasks": Flow(Start.INSTALLED, ("docs/setups/rolling.md", "docs/guide/settings.md", "docs/setups/from-haproxy.md")),
     "examples": Flow(
         Start.NOTHING, ("examples/README.md", *(f"examples/{example}/README.md" for example in _EXAMPLES))
     ),

@@ -220,7 +220,7 @@ def test_pages_that_shipped_files_name_exist_and_are_shipped() -> None:
     files = (path for folder in folders for path in (TREE / folder).rglob("*") if path.is_file())
     texts = (path.read_text("utf-8", "replace") for path in files if path.suffix not in {".md", ".pyc", ".whl"})
     found = {link for text in texts for link in re.findall(r"(?<![\w./])(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)}
-    assert ("docs/troubleshooting.md", "the-agent-is-lost") in found
+    assert ("docs/guide/troubleshooting.md", "the-agent-is-lost") in found
     assert not {file for file, _ in found if TREE / file not in shipped}
     assert not {(file, anchor) for file, anchor in found if anchor and anchor not in Page(TREE / file).anchors}
 
@@ -263,7 +263,7 @@ def test_settings_and_events_that_are_named_exist(page: Page) -> None:
 
 @cache
 def listed_events() -> frozenset[str]:
-    """Return the events in docs/log-events.md."""
+    """Return the events in docs/reference/log-events.md."""
     return frozenset(spans(row["event"])[0] for row in docs("log-events.md").rows("event"))
 
 

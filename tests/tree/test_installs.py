@@ -130,7 +130,7 @@ def test_commands_are_found_in_each_kind_of_file() -> None:
         "compose/setup",
         "compose/install-packages",
         "compose/containers/images.py",
-        "docs/install-by-hand.md",
+        "docs/setups/by-hand.md",
     }
 
 

@@ -18,7 +18,7 @@ from tests.support.rendering import compile_template, extending, render
 from tests.support.shipped import SHIPPED_SOURCE
 
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
-"""The second release has a histogram of this name; docs/upgrade.md has the remedy."""
+"""The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""
 
 
 def under_old_names(items):

@@ -3,5 +3,5 @@
 The flow: `__main__` reads the `options`. A scenario (`scenarios/`) starts each contender (`contenders/`) on a cluster
 (`cluster`, observed by `watcher`) under load (`children` and `generator`), and calculates `figures` from the samples.
 Each run has a `time_limit`. `report` prints the figures, `goals` judges them, and `page` writes a selection into
-`docs/bench.md`. The scenarios with containers run on a `docker_host`.
+`docs/project/benchmark.md`. The scenarios with containers run on a `docker_host`.
 """

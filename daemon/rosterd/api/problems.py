@@ -357,7 +357,7 @@ def severity_of(status: Json) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """An anchor in `docs/troubleshooting.md`, which the daemon serves as `/help.html`, and a command.
+    """An anchor in `docs/guide/troubleshooting.md`, which the daemon serves as `/help.html`, and a command.
 
     The command shows more of the cause than the problem's text does, or ends the problem. It is empty if none does.
     """

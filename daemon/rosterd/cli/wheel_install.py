@@ -55,7 +55,7 @@ def shipped(name: str) -> str:
         return (SHARE / name).read_text(encoding="utf-8")
     except FileNotFoundError:
         raise SetupRefused(
-            f"{SHARE / name} is missing: install the Debian packages, or the wheel with pipx (docs/install.md)"
+            f"{SHARE / name} is missing: install the Debian packages, or the wheel with pipx (docs/setups/debian.md)"
         ) from None
 
 
@@ -141,7 +141,7 @@ def _require_machine(*programs: str) -> pwd.struct_passwd:
                 "outside of home directories: `PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install WHEEL`"
             )
     if not Path("/run/systemd/system").is_dir():
-        raise SetupRefused(f"this needs systemd; without it, see docs/install-by-hand.md and the files in {SHARE}")
+        raise SetupRefused(f"this needs systemd; without it, see docs/setups/by-hand.md and the files in {SHARE}")
     with suppress(KeyError):
         if all(map(shutil.which, programs)):
             return pwd.getpwnam(AGENT_USER)

@@ -2,7 +2,7 @@
 
 A new rule needs a `Kind` here and a step in `rules.py` that returns exclusions of that kind. The log, the status, the
 page, the metrics, `rosterd explain`, the dry run and the recordings then show it without further code.
-A new kind also needs a line in docs/troubleshooting.md.
+A new kind also needs a line in docs/guide/troubleshooting.md.
 
 An exclusion is not subject to `min_servers`: it takes out even the last server of a service.
 """

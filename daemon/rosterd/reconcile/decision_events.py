@@ -1,6 +1,6 @@
 """Logs the differences between two decisions: holds, exclusions, the guard, manual states and check intervals.
 
-Event names and fields are literals, because a test compares them with docs/log-events.md.
+Event names and fields are literals, because a test compares them with docs/reference/log-events.md.
 """
 
 from __future__ import annotations

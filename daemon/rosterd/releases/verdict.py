@@ -1,7 +1,7 @@
 """Whether the version that has taken over a service is worse than the one before. Pure.
 
 Each route is judged by what the old version does with it. The test of error rates finds a version that fails now and
-then. docs/deploy-reference.md has the rules as a table.
+then. docs/reference/deploys.md has the rules as a table.
 """
 
 from __future__ import annotations

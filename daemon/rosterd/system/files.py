@@ -1,4 +1,4 @@
-"""Files: bounded reads, atomic writes, change stamps and locks. docs/limits.md lists the limits.
+"""Files: bounded reads, atomic writes, change stamps and locks. docs/reference/limits.md lists the limits.
 
 Users' text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
 """

@@ -134,7 +134,7 @@ def _set_tables(text: str) -> None:
     if error := _run("nft", "-f", "-", given=_REMOVAL + text):
         raise HostError(
             f"nft has refused the rules ({error}): a host needs a kernel with nftables for NAT and for bridges, and an "
-            "engine that runs as root; elsewhere use the sidecars of docs/compose.md"
+            "engine that runs as root; elsewhere use the sidecars of docs/setups/sidecars.md"
         )
 
 

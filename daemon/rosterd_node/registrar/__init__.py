@@ -5,6 +5,6 @@
   namespace. That network disappears with its container, so a sidecar cannot announce the end. The registrar does that
   through a sidecar of its own (`members`).
 
-Both follow Docker with `engine`, and decide with `containers`, `labels` and `findings`. docs/labels.md has the labels
-and variables, and docs/design.md the reasons.
+Both follow Docker with `engine`, and decide with `containers`, `labels` and `findings`. docs/reference/labels.md has the labels
+and variables, and docs/project/design.md the reasons.
 """

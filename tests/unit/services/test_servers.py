@@ -1,4 +1,4 @@
-"""The settings of docs/servers.md: what is rejected, with which key, and what a value becomes."""
+"""The settings of docs/reference/traffic.md: what is rejected, with which key, and what a value becomes."""
 
 import pytest
 from pydantic import ValidationError
