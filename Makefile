@@ -8,8 +8,8 @@ export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
 # Tests and demo start the same programs hundreds of times: Python compiles them once, also where a shell forbids it.
 export PYTHONDONTWRITEBYTECODE :=
 
-SOURCE := daemon webapp compose haproxy requirements tools
-PYTHON_SOURCES := $(SOURCE) tests
+SOURCE := daemon webapp compose demo haproxy requirements tools
+PYTHON_SOURCES := $(SOURCE) testbed tests
 
 # Runs a program that a person ends with Ctrl-C: it cleans up in its own time, and make adds no error of its own to that.
 # When make itself is ended, the program gets a signal to end too.
@@ -86,11 +86,11 @@ matrix: ## Run suites and demo on each HAProxy from 2.6 to 3.4 (VERSIONS="2.6 3.
 
 haproxy: ## Bring one HAProxy into .programs and print its path (VERSION=2.6, 2.8, 3.0, 3.2 or 3.4)
 	@compose/setup matrix
-	@.venv/bin/python -m tools.matrix.fetch haproxy $(VERSION)
+	@.venv/bin/python -m testbed.programs.fetch haproxy $(VERSION)
 
 serf: ## Bring one Serf into .programs and print its path (VERSION=0.9.4 or 0.10.1)
 	@compose/setup matrix
-	@.venv/bin/python -m tools.matrix.fetch serf $(VERSION)
+	@.venv/bin/python -m testbed.programs.fetch serf $(VERSION)
 
 soak: ## Break things at random under load (MINUTES=n, SOAK_SEED=n, FAULTS=..., SOAK_REPORT=FILE); some parts need root
 	@compose/setup bench
@@ -126,7 +126,7 @@ lint: ## Check style, format, the order of imports, and the types of the source
 	@.venv/bin/ruff check $(PYTHON_SOURCES)
 	@.venv/bin/ruff format --check $(PYTHON_SOURCES)
 	@.venv/bin/lint-imports --no-cache --no-logo
-	@.venv/bin/mypy $(SOURCE)
+	@.venv/bin/mypy $(SOURCE) testbed/programs testbed/markdown.py
 
 mutants: ## List small changes of the pure modules that no unit test notices (MODULES="policy reconcile.planning.diff", SAMPLE, SEED, MINUTES)
 	@compose/setup mutants

@@ -20,6 +20,7 @@ from tests.shared_fixtures import SharedFixtures
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 # A failed assertion in a shared file shows its values, like one in a test.
+pytest.register_assert_rewrite("testbed")
 pytest.register_assert_rewrite(*(f"tests.{file.parent.name}" for file in Path(__file__).parent.glob("*/__init__.py")))
 
 # A plugin of hypothesis would load trio in each worker, which no test uses.

@@ -30,7 +30,7 @@ from rosterd.services.keys import SINGULAR, TAG_LIST, marked, tag_keys, template
 from rosterd.settings import ServiceSettings, Settings, needs_restart
 from rosterd.telemetry.metrics import Metrics
 from serf_rpc.session_steps import TRANSITIONS, State
-from tests.support.reports import at_work
+from testbed.reports import at_work
 from tools import openapi
 from tools.bench import page as bench_page
 from tools.guide_page import guide_page

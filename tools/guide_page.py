@@ -12,7 +12,7 @@ from typing import Final
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
-from tools.markdown import anchor_of
+from testbed.markdown import anchor_of
 
 MARKDOWN: Final = MarkdownIt("commonmark").enable("table")
 

@@ -19,7 +19,7 @@ from rosterd.cli import app
 from rosterd.paths import ENV_PREFIX, SETTINGS_FILE, SETTINGS_VARIABLE
 from rosterd.settings import ProxySettings
 from rosterd_ctl.cli import app as ctl_app
-from tools.markdown import Page
+from testbed.markdown import Page
 
 NAME: Final = "rosterd"
 EXIT_CODES: Final = Page(Path(__file__).resolve().parents[1] / "docs" / "exit-codes.md")

@@ -25,8 +25,8 @@ from rich.text import Text
 
 from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import LastAnswer, picture, refresh, text_of
-from tests.page.browser import Browser, Look, browser
-from tests.support.balancer import Balancer, WebNode
+from testbed.balancer import Balancer, WebNode
+from testbed.browser import Browser, Look, browser
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 DESK = Look(width=1200, height=900, still=True)

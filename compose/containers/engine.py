@@ -11,8 +11,8 @@ import subprocess
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from compose.local import commands
-from compose.local.node import HOME, ClusterError
+from compose import HOME, commands
+from compose.commands import ClusterError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -31,9 +31,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from compose import HOME
 from compose.containers import apt_sources
 from compose.containers.engine import Engine, EngineError
-from compose.local.node import HOME
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

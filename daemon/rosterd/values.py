@@ -16,8 +16,8 @@ from typing import Annotated, Any, Final, get_args
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo, field_validator
 
 from rosterd.model import Endpoint
+from rosterd.model.seed import parse_seed
 from rosterd.paths import UNIX_PREFIX
-from rosterd.serf.seeds import parse_seed
 from rosterd_node.route_syntax import WILDCARD, check_host_length, host_name
 from rosterd_node.tags import plain_name
 

@@ -1,4 +1,4 @@
-"""`rosterd-node drain` and `ready`, and the drain of `leave`: the sequence of deploy.py, for this node.
+"""`rosterd-node drain` and `ready`, and the drain of `leave`: the sequence of node_update.py, for this node.
 
 A leave that fails ends as a drain, which `ready` ends. If it was killed, the next `ready` or `leave` completes that.
 """
@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 from rosterd_node import machine
 from rosterd_node.console import NotDoneError, say
-from rosterd_node.deploy import NodeUpdate
 from rosterd_node.local_agent import AgentError
 from rosterd_node.machine import read_own
 from rosterd_node.membership import (
@@ -25,6 +24,7 @@ from rosterd_node.membership import (
     File,
     leaving_tags,
 )
+from rosterd_node.node_update import NodeUpdate
 from rosterd_node.tags import TagError
 from rosterd_node.verdicts import Verdict, Waiter, WaitError, has_no_service
 
@@ -50,7 +50,7 @@ def drain(options: argparse.Namespace) -> None:
         agent.change_tags(changes)
         say("draining: requests may still arrive or be in progress; `rosterd-node drain --wait` waits for them")
         return
-    require_none(_problems(_deploy(options, options.service, within_s, changes).take_out([WAITING])), NOT_IDLE)
+    require_none(_problems(_node_update(options, options.service, within_s, changes).take_out([WAITING])), NOT_IDLE)
     say(f"idle: the {options.service or 'web'} server may be stopped")
 
 
@@ -67,11 +67,11 @@ def ready(options: argparse.Namespace) -> None:
         agent.change_tags({key: None})
         say(f"{own.node} is ready")
         return
-    deploy = _deploy(options, options.service, within_s, {key: "drain"})
+    update = _node_update(options, options.service, within_s, {key: "drain"})
     if own.state(key) != "ready":
-        problems = _problems(deploy.check([WAITING], began))
+        problems = _problems(update.check([WAITING], began))
         require_none(problems, "this node stays drained; `rosterd-node ready --wait 0` does not wait for checks")
-    require_none(_problems(deploy.put_in([WAITING], began)), "this node is ready, but not back yet")
+    require_none(_problems(update.put_in([WAITING], began)), "this node is ready, but not back yet")
     say(f"{own.node} is back in service")
 
 
@@ -87,7 +87,7 @@ def take_out(options: argparse.Namespace) -> None:
     try:
         if way_back:
             machine.write([File(LEAVING, json.dumps(way_back))])
-        require_none(_problems(_deploy(options, None, options.timeout, changes).take_out([WAITING])), NOT_IDLE)
+        require_none(_problems(_node_update(options, None, options.timeout, changes).take_out([WAITING])), NOT_IDLE)
     except BaseException:
         with contextlib.suppress(AgentError, TagError):  # the file stays for the next command
             _end_maintenance_of_leave()
@@ -129,7 +129,7 @@ def _waiter(options: argparse.Namespace, service: str | None) -> Waiter:
     return Waiter(ask, show, options.skip_balancer, (AgentError,))
 
 
-def _deploy(
+def _node_update(
     options: argparse.Namespace, service: str | None, within_s: float, out: Mapping[str, str | None]
 ) -> NodeUpdate:
     """Return the sequence for this node; `out` are the tags that take it out of the traffic."""

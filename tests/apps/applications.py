@@ -13,8 +13,8 @@ import venv
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tests.support.balancer import STOP_WITHIN_S, until
-from tests.support.loopback import free_address, free_port
+from testbed.balancer import STOP_WITHIN_S, until
+from testbed.loopback import free_address, free_port
 
 TREE = Path(__file__).parents[2]
 LOCK = TREE / "requirements" / "apps.lock"

@@ -6,10 +6,10 @@ import signal
 import tomllib
 from contextlib import ExitStack, closing
 
+from testbed.balancer import ADMIN_PORT, HAPROXY_HOME, STATS_PORT, Balancer, replace, until
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import RPC_PORT
 from tests.apps.applications import Server
-from tests.support.balancer import ADMIN_PORT, HAPROXY_HOME, STATS_PORT, Balancer, replace, until
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import RPC_PORT
 
 # Debian's timeouts, and HAProxy's default check, which only connects. The socket is for the tests to read the state.
 CONTROL_CONFIG = """\

@@ -6,8 +6,8 @@ from contextlib import closing
 
 import aiohttp
 
-from compose.traffic.http import Answer, GarbledAnswerError
-from compose.traffic.load import Load, LoadPlan
+from demo.traffic.http import Answer, GarbledAnswerError
+from demo.traffic.load import Load, LoadPlan
 from tests.apps.applications import WEBSOCKETS
 from tests.support.waiting import until
 

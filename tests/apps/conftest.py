@@ -2,10 +2,10 @@
 
 import pytest
 
+from testbed.haproxy_process import version_under_test
 from tests.apps.applications import create_sites, install
 from tests.apps.balancers import Cluster
 from tests.apps.clients import failed
-from tests.support.haproxy_process import version_under_test
 
 ROW = "{:<20}{:<40}{:>14}{:>14}"
 

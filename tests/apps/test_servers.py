@@ -1,4 +1,4 @@
-"""The settings of docs/reference/traffic.md, with real clients and servers, through joins, drains, reloads and leaves."""
+"""The settings of docs/reference/traffic.md, with real programs, through joins, drains, reloads and leaves."""
 
 import asyncio
 import http.client
@@ -12,13 +12,13 @@ from threading import Event
 import aiohttp
 import pytest
 
+from testbed.authority import authority
+from testbed.haproxy_process import version_under_test
+from testbed.loopback import free_address, free_port
+from testbed.web_server import WebServer
 from tests.apps.applications import ENVIRONMENT, NGINX, WEBSOCKETS, Application, Server
 from tests.apps.balancers import Shipped, statistics
 from tests.apps.clients import TIMEOUT_S, failed, load, send
-from tests.support.authority import authority
-from tests.support.haproxy_process import version_under_test
-from tests.support.loopback import free_address, free_port
-from tests.support.web_server import WebServer
 
 NAME = "app.example.org"
 MAX_REQUESTS = 5_000

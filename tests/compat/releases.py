@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rosterd import compat
-from tests.support.balancer import ADMIN_PORT, STATS_PORT, Balancer, Daemon, WebNode
-from tests.support.haproxy_process import BINARY
-from tests.support.loopback import RPC_PORT, free_address
-from tests.support.serf_agent import SerfAgent
-from tests.support.web_server import WebServer
+from testbed.balancer import ADMIN_PORT, STATS_PORT, Balancer, Daemon, WebNode
+from testbed.haproxy_process import BINARY
+from testbed.loopback import RPC_PORT, free_address
+from testbed.serf_agent import SerfAgent
+from testbed.web_server import WebServer
 
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")

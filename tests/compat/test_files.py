@@ -13,9 +13,9 @@ import pytest
 from rosterd.config.last_good import FORMAT_FILE, GoodTemplate
 from rosterd.config.template import Part, Template
 from rosterd_node import join_token
+from testbed import forked_rosterd
 from tests.compat import interface
 from tests.compat.releases import FIFTH, FIRST, FOURTH, PRESENT, SECOND, TREE, ShippedBalancer, recorded
-from tests.support import forked_rosterd
 from tests.support.certificate import Certificate
 
 MEMBERS = [

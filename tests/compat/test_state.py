@@ -3,8 +3,8 @@
 import pytest
 
 from rosterd_node.declaration import with_protected_mark
+from testbed.authority import authority
 from tests.compat.releases import FIFTH, FOURTH, PRESENT, ShippedBalancer
-from tests.support.authority import authority
 
 OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From = "overrides" }\n'
 

@@ -8,8 +8,8 @@ import urllib.request
 from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd import __version__
+from testbed.balancer import ADMIN_PORT, PROGRAM
 from tests.compat.releases import FIRST, PRESENT, RUNTIME_PORT, SECOND, THIRD, ShippedBalancer
-from tests.support.balancer import ADMIN_PORT, PROGRAM
 from tests.support.certificate import Certificate
 
 TOO_OLD = 7

@@ -14,9 +14,9 @@ from typing_extensions import override
 from rosterd.serf.state_change import QUERY
 from rosterd.serf.subscription import SerfListener
 from rosterd_node import state_handler
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
+from testbed.serf_fake import FakeAgent, FakeMember
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from rosterd.proxy.socket import HAProxySocket
+from testbed.haproxy_process import HAProxyProcess, running_haproxy
 from tests.simulation.direct_socket import DirectSocket
 from tests.simulation.haproxy import SimulatedHAProxy
 from tests.support.haproxy_fake import HAProxyFake
-from tests.support.haproxy_process import HAProxyProcess, running_haproxy
 
 Subject: TypeAlias = HAProxyFake | HAProxyProcess
 

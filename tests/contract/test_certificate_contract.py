@@ -23,9 +23,9 @@ from rosterd.certificates.keeper import (
 from rosterd.certificates.pem import read_certificate
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
-from tests.support.authority import authority
-from tests.support.handshake import certificate_shown
-from tests.support.haproxy_process import HAProxyProcess
+from testbed.authority import authority
+from testbed.handshake import certificate_shown
+from testbed.haproxy_process import HAProxyProcess
 
 AUTHORITY = authority()
 INTERMEDIATE = AUTHORITY.issue_authority("Intermediate")

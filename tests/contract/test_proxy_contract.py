@@ -14,10 +14,10 @@ from rosterd.model import Running
 from rosterd.proxy import socket as proxy_socket
 from rosterd.proxy.reload import Master, ReloadProof
 from rosterd.proxy.socket import HAProxySocket, observe
+from testbed.haproxy_process import BINARY, running_haproxy
+from testbed.versions import first_line, require_haproxy
 from tests.contract.subjects import KINDS, Subject, socket_of, subject
 from tests.support.haproxy_fake import HAProxyFake, Mood
-from tests.support.haproxy_process import BINARY, running_haproxy
-from tests.support.versions import first_line, require_haproxy
 
 WITHIN_S = 60.0
 POLL_S = 0.01

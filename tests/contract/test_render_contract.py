@@ -11,9 +11,9 @@ import pytest
 from rosterd.certificates.keeper import write_copies
 from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
+from testbed.haproxy_process import BINARY
 from tests.fixtures.render.record import CASES, FOLDER, TREE
 from tests.support.certificate import Certificate
-from tests.support.haproxy_process import BINARY
 from tests.support.rendering import compile_template, recipes, render
 
 

@@ -44,16 +44,16 @@ from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.reconcile.state import HAProxyState
 from rosterd.settings import ProxySettings, ServiceSettings
+from testbed.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
+from testbed.loopback import free_address
+from testbed.shipped import SHIPPED_SOURCE
+from testbed.web_server import WebServer
 from tests.contract.subjects import KINDS, Subject, simulated, socket_of, subject
 from tests.support.certificate import Certificate
 from tests.support.desired import addition_in, parsed_desired
 from tests.support.haproxy_fake import HAProxyFake, Mood
-from tests.support.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
-from tests.support.loopback import free_address
 from tests.support.rendering import compile_template, render
-from tests.support.shipped import SHIPPED_SOURCE
 from tests.support.waiting import until
-from tests.support.web_server import WebServer
 
 WITHIN_S = 60.0
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from rosterd.serf.rpc import ask_balancers
 from serf_rpc import QueryEvent, connect
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 from tests.support.waiting import WITHIN_S
 
 QUERY_S = 2.0

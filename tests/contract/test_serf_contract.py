@@ -12,12 +12,13 @@ import pytest
 
 from rosterd.errors import SerfAuthRefused, SerfRefused, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
+from rosterd.model.seed import Seed
 from rosterd.serf.rpc import join, round_trips, send_event
-from rosterd.serf.seeds import AntiEntropy, Seed, SeedJoiner
+from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
+from testbed.loopback import free_address, free_port
+from testbed.serf_agent import SerfAgent
 from tests.contract.serf_wires import FakeWire, RealWire, RecordingListener, Wire
-from tests.support.loopback import free_address, free_port
-from tests.support.serf_agent import SerfAgent
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

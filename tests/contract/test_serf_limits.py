@@ -12,8 +12,8 @@ import pytest
 from rosterd.serf import act_event, balancer_query
 from rosterd_node.tags import MAX_BYTES, encoded_size, fitting
 from serf_rpc import CommandRefused, QueryAnswer, QueryEvent, connect
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 
 LONGEST_NAME = "n" * 128
 CLOCK_BYTES = 8

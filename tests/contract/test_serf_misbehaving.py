@@ -17,13 +17,14 @@ import structlog
 
 from rosterd.errors import SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
+from rosterd.model.seed import Seed
 from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.balancer_query import BalancerResponder
-from rosterd.serf.seeds import Seed, SeedJoiner
+from rosterd.serf.seeds import SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
+from testbed.loopback import free_port
+from testbed.serf_fake import FakeAgent, FakeMember, many_members, with_empty_maps
 from tests.contract.serf_wires import RecordingListener
-from tests.support.loopback import free_port
-from tests.support.serf_fake import FakeAgent, FakeMember, many_members, with_empty_maps
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -27,9 +27,9 @@ from serf_rpc import (
     connect,
 )
 from serf_rpc.log_lines import member_named
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 from tests.contract.serf_wires import FakeWire, RealWire, Wire
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 import serf_rpc
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

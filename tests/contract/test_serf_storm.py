@@ -11,8 +11,8 @@ from functools import partial
 import pytest
 
 from rosterd.serf.subscription import SerfTiming, Subscription
+from testbed.serf_fake import FakeAgent, FakeMember
 from tests.contract.serf_wires import RecordingListener
-from tests.support.serf_fake import FakeAgent, FakeMember
 
 LINES = 5_000
 LINE_S = 0.001

@@ -14,8 +14,8 @@ from rosterd.serf import state_change
 from rosterd.serf.state_change import ChangeTimeouts, NodeResult, NotShown, Shown, ShownBefore, change_state
 from rosterd_node import state_handler
 from serf_rpc import Member, connect
+from testbed.serf_fake import FakeAgent, FakeMember
 from tests.contract.serf_wires import FakeWire, Handler, RealWire, Wire
-from tests.support.serf_fake import FakeAgent, FakeMember
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

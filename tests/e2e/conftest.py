@@ -21,12 +21,12 @@ import pytest
 import pytest_asyncio
 from xdist.scheduler import LoadFileScheduling
 
-from compose.containers.cluster import ContainerCluster
 from compose.containers.engine import Engine, answers
 from compose.containers.images import make_images
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, open_lab
-from tests.e2e.programs import compose_of_debian_13, one_worker_at_a_time
+from demo.containers import ContainerCluster
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, open_lab
+from testbed.containers.programs import compose_of_debian_13, one_worker_at_a_time
 from tests.e2e.readme import add_host, remove_apps
 
 # CI builds the images at idle priority beside another suite, where the engine gets little processor time.

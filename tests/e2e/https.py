@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab
+from testbed.polling import until
 from tests.support.certificate import Certificate
-from tests.support.polling import until
 
 needs_pebble = pytest.mark.skipif(not shutil.which("pebble"), reason="needs pebble")
 

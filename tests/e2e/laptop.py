@@ -13,9 +13,9 @@ from pathlib import Path
 
 import psutil
 
-from tests.e2e.hosts import Host, run
-from tests.e2e.lab import Lab
-from tests.e2e.quick_start import build
+from testbed.containers.hosts import Host, run
+from testbed.containers.lab import Lab
+from testbed.containers.quick_start import build
 
 PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400

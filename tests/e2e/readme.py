@@ -12,11 +12,11 @@ import json
 import shutil
 from collections.abc import Mapping
 
-from compose.local.node import HOME
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab
-from tests.e2e.quick_start import build_app, failed
-from tests.support.polling import until
+from compose import HOME
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab
+from testbed.containers.quick_start import build_app, failed
+from testbed.polling import until
 
 SHOP = {"image": "my-app", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}
 PYTHON = ("/usr/bin/python3.13", "-S", "-c")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from compose.local.node import HOME
+from compose import HOME
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import COMPOSE_FILE, build_app, documented_with
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import COMPOSE_FILE, build_app, documented_with
 
 pytestmark = [needs_lab, needs_pebble]
 

@@ -8,7 +8,7 @@ from rosterd_ctl.checkout import Checkout, Selection
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import Storage
 from rosterd_ctl.sources import Sources
-from tests.e2e.lab import needs_lab
+from testbed.containers.lab import needs_lab
 
 pytestmark = needs_lab
 

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from compose.containers.cluster import HOST
 from compose.containers.engine import PROJECT_LABEL, Engine, owned_by
-from compose.waiting import ask_until
-from tests.e2e.quick_start import (
+from demo.containers import HOST
+from demo.waiting import ask_until
+from testbed.containers.quick_start import (
     COMPOSE_FILE,
     RELEASED_FILE,
     WITHIN_S,
@@ -67,7 +67,11 @@ async def logs(shop: QuickStart, service: str) -> str:
 
 @pytest.fixture
 def blog(shop: QuickStart, image: str, tmp_path: Path) -> Iterator[QuickStart]:
-    text = documented("docs/setups/sidecars.md", "yaml")[0].replace("my-blog", "${IMAGE}").replace("shop_", f"{shop.project}_")
+    text = (
+        documented("docs/setups/sidecars.md", "yaml")[0]
+        .replace("my-blog", "${IMAGE}")
+        .replace("shop_", f"{shop.project}_")
+    )
     (tmp_path / "blog.yaml").write_text(text)
     made = QuickStart(tmp_path, f"{image}:2", shop.command, tmp_path / "blog.yaml")
     yield made

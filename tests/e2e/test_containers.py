@@ -11,16 +11,16 @@ from functools import partial
 
 import pytest
 
-from compose.containers.cluster import HOST, Container, ContainerCluster
+from compose import HOME
 from compose.containers.engine import EngineError
-from compose.local.network import Ports
-from compose.local.node import HOME
-from compose.traffic.client import get
-from compose.traffic.haproxy_view import HAProxyUnreadableError, ask
-from compose.traffic.load import Failure
-from compose.waiting import ask_until
+from demo.containers import HOST, Container, ContainerCluster
+from demo.local.network import Ports
+from demo.traffic.client import get
+from demo.traffic.haproxy_view import HAProxyUnreadableError, ask
+from demo.traffic.load import Failure
+from demo.waiting import ask_until
+from testbed.markdown import Page
 from tests.e2e.visits import load_of, servers, status, traffic, until_served, worker_pid
-from tools.markdown import Page
 
 FOLLOWED_WITHIN_S = 30.0
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from compose import HOME
 from compose.containers.engine import owned_by
-from compose.demo.containers import PROJECT
-from compose.local.node import HOME
+from demo.tour.containers import PROJECT
 
 
 @pytest.mark.usefixtures("images")

@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import failed
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import failed
 from tests.e2e.readme import PYTHON, add_host, containers, until_served, write_project
 
 pytestmark = needs_lab

@@ -7,12 +7,12 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from compose.local.node import HOME
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import documented_with, failed
+from compose import HOME
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import documented_with, failed
+from testbed.polling import until
 from tests.e2e.readme import add_host, rosterd, until_served
-from tests.support.polling import until
 
 pytestmark = needs_lab
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from compose.containers.cluster import HOST, ContainerCluster
 from compose.containers.engine import owned_by
-from compose.traffic.client import NoAnswerError, get
-from compose.waiting import ask_until
+from demo.containers import HOST, ContainerCluster
+from demo.traffic.client import NoAnswerError, get
+from demo.waiting import ask_until
+from testbed.markdown import Page
 from tests.e2e.visits import UP_WITHIN_S, until_served
-from tools.markdown import Page
 
 pytestmark = pytest.mark.release
 

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import failed
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import failed
+from testbed.polling import until
 from tests.e2e.readme import PYTHON, add_host, containers, write_project
-from tests.support.polling import until
 
 pytestmark = needs_lab
 

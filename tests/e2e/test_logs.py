@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from compose.containers.cluster import HOST, Container, ContainerCluster
-from compose.traffic.haproxy_view import ask
-from compose.waiting import WaitedInVainError, ask_until
+from demo.containers import HOST, Container, ContainerCluster
+from demo.traffic.haproxy_view import ask
+from demo.waiting import WaitedInVainError, ask_until
 from tests.e2e.visits import traffic, until_served
 
 pytestmark = pytest.mark.release

@@ -12,14 +12,14 @@ from uuid import uuid4
 
 import pytest
 
-from compose.local.node import HOME
+from compose import HOME
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import failed
+from testbed.polling import until
 from tests.compat.releases import FIFTH
-from tests.e2e.hosts import Host
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import failed
 from tests.e2e.readme import PYTHON, containers, rosterd, until_served, write_project
-from tests.support.polling import until
 
 pytestmark = needs_lab
 

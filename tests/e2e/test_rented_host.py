@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.polling import until
 from tests.e2e.readme import add_host, until_served, write_project
-from tests.support.polling import until
 
 pytestmark = needs_lab
 

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import documented, failed
+from testbed.polling import until
 from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
-from tests.e2e.quick_start import documented, failed
 from tests.e2e.readme import containers, until_served
-from tests.support.polling import until
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 

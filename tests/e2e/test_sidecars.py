@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import COMPOSE_FILE, documented
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import COMPOSE_FILE, documented
+from testbed.polling import until
 from tests.e2e.readme import usual_images
-from tests.support.polling import until
 
 pytestmark = [needs_lab, pytest.mark.more_sidecars]
 

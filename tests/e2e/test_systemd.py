@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from testbed.markdown import Page
 from tests.machines.host import control_groups
 from tests.support.packages import TREE
 from tools import deb
-from tools.markdown import Page
 
 pytestmark = pytest.mark.release
 

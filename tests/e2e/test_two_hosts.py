@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from compose.containers.engine import Engine
-from compose.waiting import ask_until
-from tests.e2e.hosts import Host
-from tests.e2e.lab import Lab, needs_lab
-from tests.e2e.quick_start import WITHIN_S, QuickStart, build_app, documented
+from demo.waiting import ask_until
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.quick_start import WITHIN_S, QuickStart, build_app, documented
 
 pytestmark = [needs_lab, pytest.mark.more_sidecars]
 
@@ -35,7 +35,9 @@ async def test_app_on_a_second_host_is_served_and_deployed(
     hosts: tuple[Host, Host], image: str, tmp_path: Path
 ) -> None:
     here, there = (QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command) for _ in hosts)
-    for project, host, override in zip((here, there), hosts, documented("docs/setups/sidecars.md", "yaml")[-2:], strict=True):
+    for project, host, override in zip(
+        (here, there), hosts, documented("docs/setups/sidecars.md", "yaml")[-2:], strict=True
+    ):
         project.environ["DOCKER_HOST"] = host.url
         (project.folder / "compose.override.yaml").write_text(override)
     create_network, export_key, _ = documented("docs/setups/sidecars.md", "sh")[-3:]

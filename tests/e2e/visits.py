@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from compose.containers.cluster import HOST, Container, ContainerCluster
-from compose.local.network import Ports
-from compose.traffic.client import get_object
-from compose.traffic.haproxy_view import HAProxyUnreadableError, ServerView, ask, read_servers
-from compose.traffic.load import Load, LoadPlan, failures
-from compose.waiting import ask_until
+from demo.containers import HOST, Container, ContainerCluster
+from demo.local.network import Ports
+from demo.traffic.client import get_object
+from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, ask, read_servers
+from demo.traffic.load import Load, LoadPlan, failures
+from demo.waiting import ask_until
 from tests.support.answering import answering
 
 UP_WITHIN_S = 60.0

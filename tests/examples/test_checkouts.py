@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from compose.local.cluster import LocalCluster
-from compose.local.settled import require_own, wait_settled
+from demo.local.cluster import LocalCluster
+from demo.local.settled import require_own, wait_settled
 
 TREE = Path(__file__).parents[2]
-FOLDERS = ("compose", "daemon", "haproxy", "webapp")
+FOLDERS = ("compose", "daemon", "demo", "haproxy", "webapp")
 TIMEOUT_S = 120.0
 
 
@@ -101,7 +101,7 @@ def test_error_for_a_disk_that_cannot_be_written_names_path_and_remedy(
     unshare = ["unshare", "--mount", *([] if os.geteuid() == 0 else ["--map-root-user"])]
     if subprocess.run([*unshare, "true"], check=False, capture_output=True).returncode != 0:
         pytest.skip("this user may not make a mount namespace here")
-    program = "import pathlib, sys, compose.__main__ as m; m.RUN = pathlib.Path(sys.argv.pop(1)); m.main()"
+    program = "import pathlib, sys, demo.__main__ as m; m.RUN = pathlib.Path(sys.argv.pop(1)); m.main()"
     done = subprocess.run(
         [*unshare, "sh", "-c", f'mount {mount} && exec "$2" -c "$3" "$1" up', "sh", tmp_path, sys.executable, program],
         cwd=TREE,

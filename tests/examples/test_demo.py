@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from compose.demo.local import LocalStage
-from compose.local.cluster import HOME, ClusterError, LocalCluster
-from compose.local.processes import kill_processes, processes_of
-from compose.local.run_directory import RunDirectory
+from demo.local.cluster import HOME, ClusterError, LocalCluster
+from demo.local.processes import kill_processes, processes_of
+from demo.local.run_directory import RunDirectory
+from demo.tour.local import LocalStage
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 TIMEOUT_S = 60.0
 DEMO = """
 import os, pathlib, sys
-from compose.demo.runner import main
+from demo.tour.runner import main
 sys.exit(main(os.environ, pathlib.Path(sys.argv[1])))
 """
 
@@ -58,7 +58,7 @@ def test_interrupted_demo_stops_its_cluster(tmp_path_factory: pytest.TempPathFac
 
 ADD_WEB = """
 import pathlib, sys
-from compose.local.cluster import LocalCluster
+from demo.local.cluster import LocalCluster
 LocalCluster.open(pathlib.Path(sys.argv[1])).add_web()
 """
 

@@ -21,12 +21,12 @@ from pathlib import Path
 
 import pytest
 
-from compose.local.cluster import LocalCluster
-from compose.local.processes import kill_processes
-from compose.local.run_directory import RunDirectory
-from compose.local.settled import wait_settled
+from demo.local.cluster import LocalCluster
+from demo.local.processes import kill_processes
+from demo.local.run_directory import RunDirectory
+from demo.local.settled import wait_settled
+from testbed.loopback import is_free
 from tests.support.documented import FLOWS, TREE, Command, Start, to_run
-from tests.support.loopback import is_free
 
 LONGEST_S = 90.0
 END_WITHIN_S = 60.0

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer, WebNode
+from testbed.balancer import Balancer, WebNode
 from tests.support.certificate import Certificate
 from tests.support.line_server import LineClient, LineServer
 from tests.support.ported import EXAMPLES, placed, port_here, settings_of

@@ -16,8 +16,8 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli import app
+from testbed.markdown import Block, Page
 from tests.support.documented import TREE
-from tools.markdown import Block, Page
 
 PAGE: Final = Page(TREE / "docs" / "from-haproxy.md")
 FILES: Final = TREE / "tests" / "fixtures" / "running_haproxy"

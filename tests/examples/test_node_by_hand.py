@@ -6,11 +6,11 @@ import json
 import sys
 from pathlib import Path
 
+from testbed.loopback import free_address
+from testbed.markdown import Page
+from testbed.polling import until
+from testbed.serf_agent import SerfAgent
 from tests.support.documented import TREE
-from tests.support.loopback import free_address
-from tests.support.polling import until
-from tests.support.serf_agent import SerfAgent
-from tools.markdown import Page
 
 PAGE = Page(TREE / "docs" / "install-by-hand.md")
 HANDLER = TREE / "haproxy" / "node" / "state_handler.py"

@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from tests.support.balancer import WebNode
+from testbed.balancer import WebNode
+from testbed.loopback import free_address
+from testbed.web_server import WebServer
 from tests.support.certificate import Certificate
 from tests.support.line_server import LineClient, LineServer
-from tests.support.loopback import free_address
 from tests.support.ported import EXAMPLES, RequestFailedError, Site, port_here
 from tests.support.rendering import extending
-from tests.support.web_server import WebServer
 
 HEALTH_PORT = 8008
 UNDER_WAY_S = 5.0

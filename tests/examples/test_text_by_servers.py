@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.balancer import Balancer, Json, WebNode, throughout
+from testbed.balancer import Balancer, Json, WebNode, throughout
+from testbed.web_server import WebServer
 from tests.support.ported import EXAMPLES
 from tests.support.rendering import block, extending
-from tests.support.web_server import WebServer
 
 WHOLE = (EXAMPLES / "lab" / "haproxy.cfg.j2").read_text(encoding="utf-8")
 LOOP = "{% for server in services[0].servers %}\n"

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
+from testbed.authority import authority
+from testbed.balancer import Balancer, until
+from testbed.handshake import certificate_shown
 from tests.faults.pebble import Pebble
-from tests.support.authority import authority
-from tests.support.balancer import Balancer, until
-from tests.support.handshake import certificate_shown
 
 PORT = 8443
 A, B, C = "a.example.org", "b.example.org", "c.example.org"

@@ -16,8 +16,8 @@ import dns.tsig
 import dns.update
 import pytest
 
-from tests.support.balancer import until
-from tests.support.island import Island
+from testbed.balancer import until
+from testbed.island import Island
 
 SECRET = "c2VjcmV0IG9mIHRoZSB0ZXN0cycgbmFtZSBzZXJ2ZXI="  # noqa: S105  of this test server
 

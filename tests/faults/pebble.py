@@ -34,10 +34,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from tests.support.balancer import Balancer, until
+from testbed.balancer import Balancer, until
+from testbed.handshake import ANY_CERTIFICATE
+from testbed.island import Island
 from tests.support.certificate import Certificate
-from tests.support.handshake import ANY_CERTIFICATE
-from tests.support.island import Island
 
 ACME_PORT, ROOTS_PORT, DNS_PORT, NAMES_PORT = 14000, 15000, 8053, 8055
 ANSWER_S = 30.0

@@ -13,10 +13,10 @@ from urllib.request import urlopen
 
 import pytest
 
+from testbed.authority import authority
+from testbed.balancer import ADMIN_PORT, replace, throughout
 from tests.faults.acme_site import A, B, C, Site
 from tests.faults.pebble import Pebble, problem
-from tests.support.authority import authority
-from tests.support.balancer import ADMIN_PORT, replace, throughout
 from tests.support.rules import BCRYPT
 
 TOKEN = "T0ken-of_43_characters" + "x" * 21

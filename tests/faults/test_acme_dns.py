@@ -13,11 +13,11 @@ import pytest
 from rosterd.certificates.acme.account import account_key_in, new_private_key
 from rosterd.certificates.acme.client import MAX_POLL_S, Client
 from rosterd.settings.acme import AcmeSettings
+from testbed.balancer import throughout, until
 from tests.faults.acme_site import A, B, Site, start_together
 from tests.faults.boulder import Boulder
 from tests.faults.knot import SECRET, running_knot
 from tests.faults.pebble import Pebble
-from tests.support.balancer import throughout, until
 
 WILDCARD = "*.example.org"
 OTHERS = {"of another client"}

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from testbed.balancer import throughout
 from tests.compat.releases import FOURTH, install
 from tests.faults.acme_site import A, B, C, Site, start_together
 from tests.faults.boulder import Boulder
 from tests.faults.pebble import Pebble, problem
-from tests.support.balancer import throughout
 
 NAMES = [f"site{number}.example.org" for number in range(20)]
 

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 import pytest
 
 from rosterd.certificates.acme.own_check import check
+from testbed.loopback import free_port
+from testbed.polling import until
 from tests.faults.acme_site import PORT, A, Site
 from tests.faults.pebble import Pebble
 from tests.support.certificate import Certificate
-from tests.support.loopback import free_port
-from tests.support.polling import until
 
 CDN = """
 defaults

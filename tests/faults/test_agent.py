@@ -16,9 +16,9 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from tests.support.balancer import Balancer, throughout
-from tests.support.frozen import freeze
-from tests.support.loopback import RPC_PORT, free_port
+from testbed.balancer import Balancer, throughout
+from testbed.frozen import freeze
+from testbed.loopback import RPC_PORT, free_port
 
 STOPPED_S = 60.0
 STALE_KEY = base64.b64encode(bytes(32)).decode()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer, throughout
+from testbed.balancer import Balancer, throughout
 
 LIBRARIES = sorted(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))
 HELD_S = 3.0

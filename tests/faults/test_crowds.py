@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from compose.traffic.load import Load
-from tests.support.balancer import Balancer, WebNode, throughout
-from tests.support.web_server import WebServer
+from demo.traffic.load import Load
+from testbed.balancer import Balancer, WebNode, throughout
+from testbed.web_server import WebServer
 
 NODES = 8
 BACK_WITHIN_S = 60.0

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
+from testbed.balancer import Balancer, WebNode
+from testbed.haproxy_process import BINARY
 from tests.faults.schedule import moments
-from tests.support.balancer import Balancer, WebNode
-from tests.support.haproxy_process import BINARY
 
 KILLS = int(os.environ.get("KILLS", "60"))
 """Each needs a start of the daemon: seconds on a slow machine. `make faults KILLS=200` finds rarer problems."""

@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 from rosterd_node import state_handler
-from tests.support.balancer import PROGRAM, Balancer, WebNode, until
-from tests.support.loopback import RPC_PORT, free_port
-from tests.support.serf_agent import SerfAgent
-from tests.support.web_server import WebServer
+from testbed.balancer import PROGRAM, Balancer, WebNode, until
+from testbed.loopback import RPC_PORT, free_port
+from testbed.serf_agent import SerfAgent
+from testbed.web_server import WebServer
 
 CHECK = {"path": "/check", "interval_s": 0.5}
 LIMITS_OF_IDLE_CONNECTIONS = ("hard_stop_after_s", "keep_alive_timeout_s", "client_timeout_s")

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 SIZE = "256k"
 

@@ -12,18 +12,18 @@ from pathlib import Path
 
 import pytest
 
-from compose.local.cluster import LocalCluster, Node
-from compose.local.processes import signal_process
-from compose.traffic.client import get_object
-from compose.traffic.load import LoadPlan, failures
-from compose.waiting import ask_until
+from demo.local.cluster import LocalCluster, Node
+from demo.local.processes import signal_process
+from demo.traffic.client import get_object
+from demo.traffic.load import LoadPlan, failures
+from demo.waiting import ask_until
 from rosterd.errors import ProxyError
 from rosterd.model import Running
 from rosterd.proxy.socket import HAProxySocket, observe
+from testbed.balancer import replace
+from testbed.frozen import freeze
+from testbed.load import load_in_a_task
 from tests.support.answering import answering
-from tests.support.balancer import replace
-from tests.support.frozen import freeze
-from tests.support.load import load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 from tests.support.waiting import until
 

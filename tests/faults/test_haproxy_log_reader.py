@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from compose.local.cluster import HOME
-from compose.local.programs import find_program
+from demo.local.cluster import HOME
+from demo.local.programs import find_program
 from rosterd_node import log_relay
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
-from tests.support.polling import until
-from tests.support.serf_agent import SerfAgent
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
+from testbed.polling import until
+from testbed.serf_agent import SerfAgent
 from tests.support.stalled_reader import stopped_reader
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 from tests.support.stalled_reader import stopped_reader
 
 ENDS_WITHIN_S = 60.0

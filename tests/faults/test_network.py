@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from rosterd.settings import PolicySettings
-from tests.support.balancer import Balancer, WebNode, throughout
-from tests.support.haproxy_process import ISLAND_PORT
-from tests.support.island import Island
-from tests.support.serf_agent import SerfAgent
+from testbed.balancer import Balancer, WebNode, throughout
+from testbed.haproxy_process import ISLAND_PORT
+from testbed.island import Island
+from testbed.serf_agent import SerfAgent
 
 CUTS_S = (20.0, 60.0, 180.0)
 """Serf needs some ten seconds to detect the failure of each member; a hold ends long before the longest cut."""

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from rosterd_node.membership import SETTINGS
-from tests.support.balancer import Balancer
-from tests.support.loopback import free_address
+from testbed.balancer import Balancer
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 from tests.support.node_machine import KEY, NodeMachine, node_machine
-from tests.support.serf_agent import SerfAgent
 
 
 @pytest.fixture

@@ -8,12 +8,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from compose.local.cluster import LocalCluster
-from compose.local.commands import CommandResult, rosterd_command, run
-from compose.traffic.haproxy_view import HAProxyUnreadableError, read_servers
-from compose.traffic.load import LoadPlan, failures
-from compose.waiting import ask_until, wait_until
-from tests.support.load import load_in_a_task
+from compose.commands import CommandResult
+from demo.local.cluster import LocalCluster
+from demo.local.commands import rosterd_command, run
+from demo.traffic.haproxy_view import HAProxyUnreadableError, read_servers
+from demo.traffic.load import LoadPlan, failures
+from demo.waiting import ask_until, wait_until
+from testbed.load import load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 
 NODES = 10

@@ -23,13 +23,13 @@ from pathlib import Path
 
 import pytest
 
-from compose.traffic.load import Load, LoadPlan, failures
+from demo.traffic.load import Load, LoadPlan, failures
 from rosterd.cli.shared_address import CONFIGURATION, HANDOVER, SharedAddress, configuration
 from rosterd.settings import load as load_settings
-from tests.support.balancer import HAPROXY_HOME, Balancer, throughout, until
-from tests.support.haproxy_process import ISLAND_PORT
-from tests.support.island import SHARED, Island, SharedNetwork
-from tests.support.load import load_in_a_thread
+from testbed.balancer import HAPROXY_HOME, Balancer, throughout, until
+from testbed.haproxy_process import ISLAND_PORT
+from testbed.island import SHARED, Island, SharedNetwork
+from testbed.load import load_in_a_thread
 
 CHECK = "keepalived-check"
 IPV6 = "fd00:213::c8/64"

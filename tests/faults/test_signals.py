@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from testbed.balancer import Balancer, throughout
+from testbed.frozen import freeze
 from tests.faults.schedule import moments
-from tests.support.balancer import Balancer, throughout
-from tests.support.frozen import freeze
 
 TRIALS = 12
 LATEST_S = 0.9

@@ -1,4 +1,7 @@
-"""A short soak test injects faults, reports the results and leaves no process behind. docs/project/soak.md has long runs."""
+"""A short soak test injects faults, reports the results and leaves no process behind.
+
+docs/project/soak.md has long runs.
+"""
 
 from __future__ import annotations
 

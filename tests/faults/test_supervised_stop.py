@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import HAPROXY_HOME, throughout, until
-from tests.support.haproxy_process import BINARY, HAProxyProcess
+from testbed.balancer import HAPROXY_HOME, throughout, until
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import free_address
 from tests.support.long_server import LongRequest, LongServer
-from tests.support.loopback import free_address
 
 
 @pytest.mark.parametrize("file", ["supervisord.conf", "standalone/supervisord.conf"])

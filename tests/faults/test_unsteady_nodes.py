@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import SECOND_PORTS, Balancer, WebNode, throughout
+from testbed.balancer import SECOND_PORTS, Balancer, WebNode, throughout
 
 MINUTE_S = 60.0
 EVERY_S = 2.0

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import STATS_PORT, Balancer, until
+from testbed.balancer import STATS_PORT, Balancer, until
 
 STALLS_FOR_S = 5.0
 """After this time without a received byte, the daemon has stopped reading."""

@@ -26,8 +26,8 @@ from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.settings import PolicySettings, ProxySettings, ServiceSettings
+from testbed.haproxy_process import BINARY, HAProxyProcess
 from tests.support.desired import parsed_desired
-from tests.support.haproxy_process import BINARY, HAProxyProcess
 from tests.support.rendering import compile_template, render
 
 BATCHES, PER_BATCH = 100, 1_000

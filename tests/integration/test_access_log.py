@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 PROXY, CLIENT = "127.0.0.77", "127.0.0.88"
 TCP_PORT = 6379

@@ -5,10 +5,10 @@ from contextlib import suppress
 
 import pytest
 
-from tests.support.loopback import free_port
+from testbed.loopback import free_port
+from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import extending
 from tests.support.rules import Edge, response_on
-from tests.support.shipped import SHIPPED_SOURCE
 
 PROXY = "192.0.2.1"
 ALLOW = [*(f"172.16.{number}.0/24" for number in range(120)), "10.0.0.0/8", "2001:db8::/32", "2002:a09::/32"]

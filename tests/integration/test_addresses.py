@@ -17,8 +17,8 @@ from structlog.testing import capture_logs
 
 from rosterd.model import Address
 from rosterd.system.network import STALE, UNKNOWN, LocalAddresses, read_addresses
-from tests.support.balancer import until
-from tests.support.island import Island
+from testbed.balancer import until
+from testbed.island import Island
 
 
 def by_ip() -> frozenset[Address]:

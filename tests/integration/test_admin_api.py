@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 from tools.openapi import document, strict_adapters
 
 

@@ -35,14 +35,14 @@ from rosterd.paths import SETTINGS_FILE
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report
 from rosterd.settings import AdminSettings, PolicySettings, ServiceSettings
-from tests.support import forked_rosterd
+from testbed import forked_rosterd
+from testbed.members import record, table_of
+from testbed.polling import WITHIN_S
+from testbed.reports import EARLY, each_status
+from testbed.shipped import SHIPPED_SOURCE, server_lines
 from tests.support.answers import members_answer
 from tests.support.command_line import command_names
 from tests.support.insight import answering
-from tests.support.members import record, table_of
-from tests.support.polling import WITHIN_S
-from tests.support.reports import EARLY, each_status
-from tests.support.shipped import SHIPPED_SOURCE, server_lines
 
 TREE = Path(__file__).parents[2]
 NODES = ServiceSettings(name="nodes")

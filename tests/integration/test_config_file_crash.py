@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 
 from rosterd.proxy.config_file import ConfigFile
+from testbed import forked_rosterd
 from tests.integration.config_writer import TEXTS
-from tests.support import forked_rosterd
 
 _KILLS = 10
 

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from compose.traffic.load import last_answer
+from demo.traffic.load import last_answer
 from rosterd.model import AdminState
-from tests.support.balancer import SECOND_PORTS, Balancer, WebNode
-from tests.support.haproxy_process import BINARY
-from tests.support.loopback import free_address
-from tests.support.web_server import WebServer
+from testbed.balancer import SECOND_PORTS, Balancer, WebNode
+from testbed.haproxy_process import BINARY
+from testbed.loopback import free_address
+from testbed.web_server import WebServer
 
 
 @pytest.fixture(scope="module")

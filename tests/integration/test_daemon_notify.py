@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import WITHIN_S, Balancer
+from testbed.balancer import WITHIN_S, Balancer
 
 
 class Manager:

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import ADMIN_PORT, Balancer, replace, throughout
-from tests.support.haproxy_process import BINARY
-from tests.support.loopback import free_address
+from testbed.balancer import ADMIN_PORT, Balancer, replace, throughout
+from testbed.haproxy_process import BINARY
+from testbed.loopback import free_address
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 
 @pytest.fixture(scope="module")

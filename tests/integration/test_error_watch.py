@@ -16,8 +16,8 @@ from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
-from tests.support.balancer import Balancer
-from tests.support.reports import EARLY
+from testbed.balancer import Balancer
+from testbed.reports import EARLY
 
 Sampler = Callable[[], tuple[int, int] | None]
 """Takes a sample, and returns the errors and the requests for which the service is degraded."""

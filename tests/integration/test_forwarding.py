@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 from tests.support.rendering import extending
 from tests.support.rules import Edge
 

@@ -25,9 +25,9 @@ from pathlib import Path
 import pytest
 
 from rosterd_node import log_relay
-from tests.support.balancer import until
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import GOSSIP_PORT, RPC_PORT, free_address
+from testbed.balancer import until
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from tests.support.packages import TREE
 
 UNITS = TREE / "haproxy" / "standalone"

@@ -9,7 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 STOPPING_S = 6
 """Longer than the time after which the daemon reloads a HAProxy without its socket."""

@@ -17,11 +17,11 @@ from rosterd.recording.replay import replayed
 from rosterd.serf.host_lists import HostLists
 from rosterd_node.hosts import listing, tls
 from rosterd_node.hosts.list_server import ListServer
-from tests.support.balancer import Balancer
-from tests.support.loopback import free_address
-from tests.support.members import record
+from testbed.balancer import Balancer
+from testbed.loopback import free_address
+from testbed.members import record
+from testbed.web_server import WebServer
 from tests.support.waiting import until
-from tests.support.web_server import WebServer
 
 OLD, NEW, FOREIGN = (base64.b64encode(bytes([number]) * 32).decode() for number in range(3))
 PORT = 7948

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
 from rosterd.proxy.runtime_api.stats import stat_rows
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 KEPT_SINCE = (3, 0)
 REQUESTS = 12

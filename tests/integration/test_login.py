@@ -7,11 +7,11 @@ from contextlib import ExitStack
 import pytest
 
 from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, refusals_in
+from testbed.polling import until
+from testbed.web_server import WebServer
 from tests.support.auth_server import LOGIN_PAGE, SESSION, AuthServer
-from tests.support.polling import until
 from tests.support.rendering import extending
 from tests.support.rules import Edge, credentials, response_on, served_by
-from tests.support.web_server import WebServer
 
 FORGED = "Remote-User: eve", "remote_user: eve", "Remote.Groups: eve"
 LOGIN = {"service": "auth", "path": "/verify?group=a", "headers": ["Remote-User", "Remote-Groups"], "prefix": "/sso"}

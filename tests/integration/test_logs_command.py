@@ -8,8 +8,8 @@ import sys
 import time
 from pathlib import Path
 
-from compose.local.cluster import HOME
-from compose.local.run_directory import RunDirectory
+from demo.local.cluster import HOME
+from demo.local.run_directory import RunDirectory
 
 LINES = 300
 
@@ -26,7 +26,7 @@ def write_logs(directory: Path) -> None:
 def test_interrupt_ends_following_although_the_output_is_not_read(tmp_path: Path) -> None:
     """The signal's default action ends the process, in every state of the interpreter."""
     write_logs(RunDirectory(tmp_path / "c").path)
-    program = "import sys, pathlib, compose.__main__ as m; m.RUN = pathlib.Path(sys.argv.pop(1)); m.main()"
+    program = "import sys, pathlib, demo.__main__ as m; m.RUN = pathlib.Path(sys.argv.pop(1)); m.main()"
     command = [sys.executable, "-c", program, str(tmp_path), "logs", "--cluster", "c"]
     with subprocess.Popen(command, cwd=HOME, env=os.environ, stdout=subprocess.PIPE) as process:
         try:

@@ -15,12 +15,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from compose.local.cluster import HOME
+from demo.local.cluster import HOME
 from rosterd_node import log_relay, state_handler
-from tests.support.frozen import freeze
-from tests.support.loopback import free_address
-from tests.support.polling import until
-from tests.support.serf_agent import SerfAgent
+from testbed.frozen import freeze
+from testbed.loopback import free_address
+from testbed.polling import until
+from testbed.serf_agent import SerfAgent
 
 TIMEOUT_S = 60.0
 POLL_S = 0.01

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.balancer import Balancer, replace
+from testbed.balancer import Balancer, replace
 
 
 @pytest.fixture(scope="module")

@@ -30,9 +30,9 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
-from tests.support.frozen import freeze
-from tests.support.haproxy_process import BINARY, HAProxyProcess, running_haproxy
-from tests.support.loopback import free_address
+from testbed.frozen import freeze
+from testbed.haproxy_process import BINARY, HAProxyProcess, running_haproxy
+from testbed.loopback import free_address
 from tests.support.waiting import until
 
 WITHIN_S = 60.0

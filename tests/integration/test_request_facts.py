@@ -6,10 +6,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from tests.support.authority import authority
-from tests.support.loopback import free_address, free_port
+from testbed.authority import authority
+from testbed.loopback import free_address, free_port
+from testbed.web_server import WebServer
 from tests.support.rules import Edge, served_by
-from tests.support.web_server import WebServer
 
 PROXY = "127.0.0.9"
 

@@ -18,12 +18,12 @@ from click.testing import CliRunner
 from rosterd.cli.commands import app
 from rosterd.config.rule_files import MAX_PAGE_BYTES, ignored_heads
 from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, refusals_in
-from tests.support.authority import authority
-from tests.support.balancer import HAPROXY_HOME
-from tests.support.loopback import free_address, free_port
+from testbed.authority import authority
+from testbed.balancer import HAPROXY_HOME
+from testbed.loopback import free_address, free_port
+from testbed.web_server import WebServer
 from tests.support.rendering import extending
 from tests.support.rules import SHA_512, SLOWEST_RATE, Edge, avoid_refill, credentials, response_on, served_by
-from tests.support.web_server import WebServer
 
 PROXY = "127.0.0.9"
 PAGE = b"<p>Some text that compresses well.</p>\n" * 2000

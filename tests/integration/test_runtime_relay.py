@@ -15,9 +15,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.proxy.runtime_relay import RelayLimits, RuntimeRelay
-from tests.support.balancer import Balancer, until
-from tests.support.haproxy_process import HAProxyProcess
-from tests.support.loopback import free_port
+from testbed.balancer import Balancer, until
+from testbed.haproxy_process import HAProxyProcess
+from testbed.loopback import free_port
 
 WITHIN_S = 60.0
 ATTACK = "set server nodes/web1 state maint\n"

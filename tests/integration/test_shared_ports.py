@@ -1,7 +1,7 @@
 """A service's requests never reach another application, through a reused address or through an edit."""
 
-from tests.support.balancer import Balancer
-from tests.support.web_server import WebServer
+from testbed.balancer import Balancer
+from testbed.web_server import WebServer
 
 SHOP = {"name": "shop", "match": {"role": "shop"}}
 ADMIN = {"name": "admin", "match": {"role": "admin"}, "hosts": ["admin.example"]}

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from compose.local.programs import find_program
-from compose.waiting import wait_until
-from tests.support.loopback import free_address, free_port
+from demo.local.programs import find_program
+from demo.waiting import wait_until
+from testbed.loopback import free_address, free_port
 from tests.support.packages import TREE
 
 UNITS = TREE / "haproxy" / "standalone"

@@ -12,10 +12,10 @@ import sys
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from compose.local.cluster import HOME
-from compose.traffic.client import get
-from compose.waiting import wait_until
-from tests.support.loopback import free_address, free_port
+from demo.local.cluster import HOME
+from demo.traffic.client import get
+from demo.waiting import wait_until
+from testbed.loopback import free_address, free_port
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -11,12 +11,12 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, Self
 
-from compose.traffic.load import Load, LoadPlan, failures
+from demo.traffic.load import Load, LoadPlan, failures
+from testbed import polling
+from testbed.island import SharedNetwork
+from testbed.load import load_in_a_thread
 from tests.machines.host import FOLDER
 from tests.machines.machine import Machine
-from tests.support import polling
-from tests.support.island import SharedNetwork
-from tests.support.load import load_in_a_thread
 from tools.fresh.roots import Roots, run
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from tools.fresh.machine import apt_settings
 if TYPE_CHECKING:
     from types import TracebackType
 
-    from tests.support.island import SharedNetwork
+    from testbed.island import SharedNetwork
 
 BOOT_S = 120.0
 COMMAND_S = 600.0

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from testbed.markdown import Page
 from tests.machines.cluster import answers, outage, stopwatch, traffic, until
 from tests.machines.conftest import Served
 from tests.machines.machine import Machine
 from tests.support.certificate import Certificate
 from tools.fresh.machine import TREE
-from tools.markdown import Page
 
 PAGE = Page(TREE / "docs" / "tasks.md")
 ROLLING = Page(TREE / "docs" / "rolling.md")

@@ -7,13 +7,13 @@ import sys
 
 import pytest
 
+from testbed.markdown import Page
 from tests.machines.cluster import Cluster, answers, traffic, until
 from tests.machines.conftest import CHOSEN
 from tests.machines.host import obstacle
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, built_wheel, copied_tree
 from tools.deb import PLATFORMS
-from tools.markdown import Page
 
 OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
 """Debian's folder has the wheel of pip, which pipx installs for itself."""

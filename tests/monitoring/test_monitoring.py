@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
+from testbed.frozen import freeze
+from testbed.markdown import Page
 from tests.support.certificate import Certificate
-from tests.support.frozen import freeze
 from tools import dashboard
 from tools.dashboard import PANELS
-from tools.markdown import Page
 
 DOCS = Path(__file__).parents[2] / "docs"
 MONITORING = DOCS / "monitoring"

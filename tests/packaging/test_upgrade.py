@@ -9,10 +9,10 @@ import subprocess
 import sys
 
 from rosterd import __version__
+from testbed.markdown import Page
 from tests.compat.releases import FIRST, Release, ShippedBalancer, install
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, copied_tree
-from tools.markdown import Page
 
 PAGE = Page(TREE / "docs" / "upgrade.md")
 MAY_DIFFER = re.compile(r"^diff |rosterd plan")

@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.page.browser import Browser
+from testbed.browser import Browser
 
 TREE = Path(__file__).parents[2]
 LOCK = TREE / "requirements" / "browser.lock"

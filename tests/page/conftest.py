@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.page.browser import Browser, browser
+from testbed.browser import Browser, browser
 from tests.page.scenes import balancers, quiet
 from tests.page.stage import Stage, staged
 

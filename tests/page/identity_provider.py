@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 
 CLIENT_ID = "rosterd"
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support import conda
+from testbed.programs import conda
 
 VERSION = "7.15.1"
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from testbed.reports import TRAFFIC, at_work
 from tests.support.answers import status_answer
-from tests.support.reports import TRAFFIC, at_work
 
 Json = Mapping[str, Any]
 

@@ -20,8 +20,8 @@ from rosterd.admin import page
 from rosterd.admin.charts import charts
 from rosterd.admin.traffic import TrafficHistory
 from rosterd.api.explain import explanation
-from tests.support.loopback import free_address
-from tests.support.reports import at_work
+from testbed.loopback import free_address
+from testbed.reports import at_work
 
 Json = Mapping[str, Any]
 

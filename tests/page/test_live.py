@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.page.browser import Browser, Look
-from tests.support.balancer import Balancer, Daemon
+from testbed.balancer import Balancer, Daemon
+from testbed.browser import Browser, Look
 
 EVIL = b"<img src=x onerror=\"document.title='owned'\">"
 

@@ -7,10 +7,10 @@ from contextlib import closing, contextmanager
 
 from selenium.webdriver import Keys
 
+from testbed.balancer import Balancer
+from testbed.loopback import free_address, free_port
 from tests.page import oauth2_proxy
 from tests.page.identity_provider import CLIENT_ID, IdentityProvider
-from tests.support.balancer import Balancer
-from tests.support.loopback import free_address, free_port
 
 SSO = {"service": "auth", "path": "/", "prefix": "/oauth2", "headers": ["X-Auth-Request-Email"]}
 

@@ -12,12 +12,12 @@ from selenium.webdriver.common.keys import Keys
 
 from rosterd.admin.page import MAX_SERVERS
 from rosterd.api.wording import BALANCER_TITLES
+from testbed.balancer import throughout
+from testbed.browser import Browser, Look
 from tests.page.axe import violations
-from tests.page.browser import Browser, Look
 from tests.page.deploys import Log
 from tests.page.scenes import HOSTILE, Json, changed, event, joined, quiet, server, service, troubled
 from tests.page.stage import Stage, staged
-from tests.support.balancer import throughout
 from tests.support.traffic import busy_hour
 
 PHONE = 360

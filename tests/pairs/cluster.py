@@ -16,12 +16,12 @@ from itertools import count
 from pathlib import Path
 
 from rosterd_node import state_handler
-from tests.support import forked_rosterd
-from tests.support.authority import authority
-from tests.support.balancer import Balancer
-from tests.support.haproxy_process import HAProxyProcess
-from tests.support.loopback import RPC_PORT, free_address, free_port
-from tests.support.serf_agent import SerfAgent
+from testbed import forked_rosterd
+from testbed.authority import authority
+from testbed.balancer import Balancer
+from testbed.haproxy_process import HAProxyProcess
+from testbed.loopback import RPC_PORT, free_address, free_port
+from testbed.serf_agent import SerfAgent
 
 ZONES = ("a", "a", "a", "a", "b")
 """The zone of each node. The balancer is in the first."""

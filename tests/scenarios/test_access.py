@@ -10,11 +10,11 @@ import pytest
 
 from rosterd.services.resolved_paths import is_ambiguous, resolved
 from rosterd.services.routes import Router
+from testbed.polling import until
+from testbed.web_server import WebServer
 from tests.support.auth_server import SESSION, AuthServer
-from tests.support.polling import until
 from tests.support.rendering import extending
 from tests.support.rules import SLOWEST_RATE, Edge, avoid_refill, credentials, response_on, served_by
-from tests.support.web_server import WebServer
 
 BURST = 30
 INSIDE, OUTSIDE, PROXY = "127.0.0.2", "127.0.0.3", "127.0.0.9"

@@ -12,8 +12,8 @@ from functools import partial
 
 import pytest
 
-from tests.support.balancer import Balancer, WebNode, throughout
-from tests.support.loopback import free_address, free_port
+from testbed.balancer import Balancer, WebNode, throughout
+from testbed.loopback import free_address, free_port
 
 LEVEL_FOR_S = 10.0
 AGENT_LINE = "    default-server agent-check agent-addr {} agent-port {} agent-inter 200ms\n"

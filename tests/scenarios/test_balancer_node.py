@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from compose.local.cluster import LocalCluster, Node
-from compose.local.processes import processes_of, signal_process
-from compose.traffic.client import NoAnswerError, get, get_object
-from compose.waiting import ask_until, wait_until
+from demo.local.cluster import LocalCluster, Node
+from demo.local.processes import processes_of, signal_process
+from demo.traffic.client import NoAnswerError, get, get_object
+from demo.waiting import ask_until, wait_until
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ import signal
 from functools import partial
 from pathlib import Path
 
-from tests.support.balancer import Balancer, Json
+from testbed.balancer import Balancer, Json
 
 
 def table(balancer: Balancer) -> Json:

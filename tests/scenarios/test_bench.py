@@ -9,7 +9,7 @@ import time
 from itertools import pairwise
 from pathlib import Path
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 from tools.bench.children import Traffic, WebFarm, wait_for_answers
 from tools.bench.samples import Outcome
 from tools.bench.waiting import until

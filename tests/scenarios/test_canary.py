@@ -7,7 +7,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 from rosterd.api.node_states import last_servers, too_few_left
-from tests.support.balancer import ADMIN_PORT, Balancer
+from testbed.balancer import ADMIN_PORT, Balancer
 
 HOST = "shop.example.org"
 

@@ -21,11 +21,11 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from rosterd.certificates.pem import read_certificate
-from tests.support.authority import Issued, authority
-from tests.support.balancer import Balancer, replace
+from testbed.authority import Issued, authority
+from testbed.balancer import Balancer, replace
+from testbed.handshake import certificate_shown
+from testbed.web_server import WebServer
 from tests.support.certificate import Certificate
-from tests.support.handshake import certificate_shown
-from tests.support.web_server import WebServer
 
 DEPLOY_HOOK = Path(__file__).parents[2] / "haproxy" / "standalone" / "deploy-certificate"
 

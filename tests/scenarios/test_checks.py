@@ -5,9 +5,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.support.balancer import ADMIN_PORT, Balancer
-from tests.support.frozen import freeze
-from tests.support.web_server import WebServer
+from testbed.balancer import ADMIN_PORT, Balancer
+from testbed.frozen import freeze
+from testbed.web_server import WebServer
 
 
 @pytest.fixture(scope="module")

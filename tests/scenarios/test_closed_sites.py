@@ -2,7 +2,7 @@
 
 import urllib.request
 
-from tests.support.balancer import ADMIN_PORT, Balancer
+from testbed.balancer import ADMIN_PORT, Balancer
 from tests.support.rules import BCRYPT
 
 SHOP, OFFICE = "shop.apps.test", "10.0.0.0/8"

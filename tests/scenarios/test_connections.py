@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from rosterd.proxy.runtime_api.stats import parse_sessions
-from tests.support.balancer import Balancer
-from tests.support.island import Island
-from tests.support.loopback import free_address
+from testbed.balancer import Balancer
+from testbed.island import Island
+from testbed.loopback import free_address
 from tests.support.rules import Edge, response_on, served_by
 
 LARGE = 30_000_000

@@ -19,8 +19,8 @@ from datetime import datetime
 
 import pytest
 
-from compose.traffic.load import Load, last_answer
-from tests.support.balancer import Balancer, WebNode, throughout
+from demo.traffic.load import Load, last_answer
+from testbed.balancer import Balancer, WebNode, throughout
 
 DETECTED_WITHIN_S = 120.0
 """The time in which gossip detects a crash: 6 to 13 s, longer on a busy machine."""

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer, Json, replace, throughout
-from tests.support.shipped import OUTLINE, SHIPPED_SOURCE
+from testbed.balancer import Balancer, Json, replace, throughout
+from testbed.shipped import OUTLINE, SHIPPED_SOURCE
 
 GOOD_LINE = "    http-response set-header x-edited yes\n"
 AFTER = "frontend traffic\n"

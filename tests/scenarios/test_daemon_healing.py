@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from rosterd.settings import PolicySettings
-from tests.support.balancer import Balancer, FileIdentity, WebNode, throughout
-from tests.support.haproxy_process import BINARY
-from tests.support.loopback import free_address
+from testbed.balancer import Balancer, FileIdentity, WebNode, throughout
+from testbed.haproxy_process import BINARY
+from testbed.loopback import free_address
 
 STALE_AFTER_S = 5.0
 FAILED_WITHIN_S = 120.0

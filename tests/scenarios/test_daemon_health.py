@@ -9,8 +9,8 @@ import pytest
 
 from rosterd.model import AdminState
 from rosterd.proxy.runtime_api.stats import stat_rows
-from tests.support.balancer import Balancer, WebNode
-from tests.support.frozen import freeze
+from testbed.balancer import Balancer, WebNode
+from testbed.frozen import freeze
 
 EDITS = 5
 ASK_STAT = "show stat -1 4 -1"

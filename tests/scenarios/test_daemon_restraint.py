@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.api.problems import OPEN_GOSSIP
-from tests.support.balancer import Balancer, throughout
+from testbed.balancer import Balancer, throughout
 
 QUIET = {"reload": {"debounce_s": 1.5, "max_delay_s": 3.0}}
 """Long delays, so that HAProxy can be lost while a reload waits."""

@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 
 from rosterd.model import AdminState
-from tests.support.balancer import SECOND_PORTS, Balancer, WebNode, throughout
-from tests.support.frozen import freeze
-from tests.support.haproxy_process import version_under_test
+from testbed.balancer import SECOND_PORTS, Balancer, WebNode, throughout
+from testbed.frozen import freeze
+from testbed.haproxy_process import version_under_test
 
 LONGEST_REQUEST_S = 60.0
 DRAIN_S = 8.0

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.balancer import Balancer, Json
-from tests.support.frozen import freeze
+from testbed.balancer import Balancer, Json
+from testbed.frozen import freeze
 
 
 @contextmanager

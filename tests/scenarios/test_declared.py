@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.recording.recorder import frames_of
 from rosterd.recording.replay import replayed
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 SHOP, BLOG = "shop.apps.test", "blog.apps.test"
 BLOCK = {"hosts": ["*.apps.test"]}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import urllib.request
 from pathlib import Path
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 SERVICES = [{"name": "nodes"}, {"name": "by-design", "hosts": ["other.example"], "degraded_ratio": 0}]
 

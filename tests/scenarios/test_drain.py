@@ -15,20 +15,20 @@ from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 
-from compose.local.cluster import LocalCluster, Node
-from compose.local.processes import processes_of
-from compose.traffic.haproxy_view import HAProxyUnreadableError, ServerView, read_servers
-from compose.traffic.load import Load, LoadPlan, failures, first_answer, last_answer
-from compose.waiting import ask_until, wait_until
+from demo.local.cluster import LocalCluster, Node
+from demo.local.processes import processes_of
+from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, read_servers
+from demo.traffic.load import Load, LoadPlan, failures, first_answer, last_answer
+from demo.waiting import ask_until, wait_until
 from rosterd.cli.queries import ACTS
-from tests.support.load import load_in_a_task
+from testbed.load import load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from compose.local.commands import CommandResult
-    from compose.traffic.load import Sample
+    from compose.commands import CommandResult
+    from demo.traffic.load import Sample
 
 TIMEOUT_S = 60.0
 USUAL_WEIGHT = 100

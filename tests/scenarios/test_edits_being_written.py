@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.system.settling import ABSENT_QUIET_S
-from tests.support.balancer import PROGRAM, Balancer, WebNode, replace, throughout
+from testbed.balancer import PROGRAM, Balancer, WebNode, replace, throughout
 
 COPIES = 20
 TEES = 10

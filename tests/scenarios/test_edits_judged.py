@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from rosterd.api.problems import OPEN_GOSSIP
-from tests.support.balancer import Balancer, WebNode, throughout
+from testbed.balancer import Balancer, WebNode, throughout
 
 
 @pytest.fixture(scope="module")

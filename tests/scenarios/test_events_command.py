@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
 
 
 @pytest.fixture

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-from tools.matrix.fetch import TREE, fetch
-from tools.matrix.packages import FetchFailedError
-from tools.matrix.versions import HAPROXY
+from testbed.programs.fetch import TREE, fetch
+from testbed.programs.packages import FetchFailedError
+from testbed.programs.versions import HAPROXY
 
 SYSTEM = "system"
 FETCH = """
 import pathlib, sys
-from tools.matrix.fetch import fetch
-from tools.matrix.versions import HAPROXY
+from testbed.programs.fetch import fetch
+from testbed.programs.versions import HAPROXY
 print(fetch(HAPROXY, "3.4", pathlib.Path(sys.argv[1]) / "programs", sys.argv[1] + "/system"))
 """
 
@@ -85,7 +85,7 @@ def test_unavailable_version_is_an_error_with_a_remedy(tmp_path: Path, monkeypat
 @pytest.mark.parametrize("arguments", [["haproxy", "9.9"], ["haproxy"], ["nginx", "1.0"], []])
 def test_version_that_does_not_exist_is_wrong_usage(arguments: list[str]) -> None:
     """The error names all versions that exist."""
-    command = [sys.executable, "-m", "tools.matrix.fetch", *arguments]
+    command = [sys.executable, "-m", "testbed.programs.fetch", *arguments]
     done = subprocess.run(command, cwd=TREE, capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stdout) == (2, "")
     assert "there are: haproxy 2.6, 2.8, 3.0, 3.2, 3.4; serf 0.9.4, 0.10.1" in done.stderr

@@ -10,9 +10,9 @@ import pytest
 
 from rosterd.proxy.runtime_api.worker import OBSERVE, parse_observation
 from rosterd.reconcile.planning.probes import LARGE_BACKEND
-from tests.support.balancer import Balancer
-from tests.support.polling import until
-from tests.support.slow_process import slowed
+from testbed.balancer import Balancer
+from testbed.polling import until
+from testbed.slow_process import slowed
 from tools.bench.played_agent import web_name
 from tools.bench.played_cluster import played_cluster
 

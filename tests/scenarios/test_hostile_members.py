@@ -1,6 +1,6 @@
 """Hostile members: their messages cost the balancer and the other members little.
 
-The agent is a fake one (`tests/support/serf_fake.py`), so that there can be more members, which change faster, than
+The agent is a fake one (`testbed/serf_fake.py`), so that there can be more members, which change faster, than
 with real agents on one machine; HAProxy, the daemon and the web servers are real.
 """
 
@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from rosterd.telemetry.events import MAX_MEMBER_EVENTS
-from tests.support.balancer import Balancer
-from tests.support.loopback import free_address
-from tests.support.serf_fake import FakeAgent, FakeMember
-from tests.support.web_server import WebServer
+from testbed.balancer import Balancer
+from testbed.loopback import free_address
+from testbed.serf_fake import FakeAgent, FakeMember
+from testbed.web_server import WebServer
 
 TOGGLES = 200
 TOGGLE_EVERY_S = 0.02

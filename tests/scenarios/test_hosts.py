@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support import forked_rosterd
-from tests.support.balancer import Balancer
+from testbed import forked_rosterd
+from testbed.balancer import Balancer
 
 DEEP = "*.a.b.c.example.org"
 

@@ -12,12 +12,12 @@ import pytest
 from rosterd.api.members import records_of
 from rosterd.errors import MembersFileError, SettingsError
 from rosterd.settings import load
-from tests.support import forked_rosterd
-from tests.support.balancer import Balancer
+from testbed import forked_rosterd
+from testbed.balancer import Balancer
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
+from testbed.shipped import OUTLINE, SHIPPED_SOURCE, server_lines
 from tests.support.documented import TREE
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
-from tests.support.shipped import OUTLINE, SHIPPED_SOURCE, server_lines
 
 MEMORY_CAP = 400 * 1024**2
 TEMPLATE = TREE / "haproxy" / "haproxy.cfg.j2"

@@ -24,8 +24,8 @@ from rosterd.proxy.installer import Applied, Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import free_address, free_port
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import free_address, free_port
 from tests.support.rendering import compile_template, extending, render
 from tests.support.waiting import until
 

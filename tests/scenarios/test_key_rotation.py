@@ -17,9 +17,9 @@ import pytest
 
 from rosterd.errors import KeysError
 from rosterd.serf.keys import Keyring, KeyTable, key_rotation
-from tests.support.balancer import until
-from tests.support.loopback import free_address
-from tests.support.serf_agent import SerfAgent
+from testbed.balancer import until
+from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
 
 OLD = base64.b64encode(b"the-old-key-of-this-test-has-32-").decode()
 WITHIN_S = 60.0

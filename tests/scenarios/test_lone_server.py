@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.authority import authority
-from tests.support.balancer import Balancer, throughout
-from tests.support.haproxy_process import HAProxyProcess
-from tests.support.serf_agent import SerfAgent
+from testbed.authority import authority
+from testbed.balancer import Balancer, throughout
+from testbed.haproxy_process import HAProxyProcess
+from testbed.serf_agent import SerfAgent
 
 NAME, LONG_PATH = "shop.example.org", "/" + "check" * 60
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer, Json
+from testbed.balancer import Balancer, Json
+from testbed.loopback import free_address
 from tests.support.long_server import LongRequest, LongServer
-from tests.support.loopback import free_address
 
 RELOADS = 10
 LIVE = "live.example.org"

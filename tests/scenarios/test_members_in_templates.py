@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
+from testbed.web_server import WebServer
 from tests.support.rendering import extending, recipes
-from tests.support.web_server import WebServer
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ import pytest
 from rosterd_node.command import main
 from rosterd_node.machine import read_own
 from rosterd_node.membership import KEYRING, SETTINGS, TAGS
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
+from testbed.web_server import WebServer
 from tests.support.node_machine import KEY, NodeMachine, node_machine
-from tests.support.web_server import WebServer
 
 CHECK = {"path": "/check", "interval_s": 0.2}
 SERVICES = [

@@ -15,9 +15,9 @@ from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.services.routes import Router as Routes
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
-from tests.support.balancer import TEMPLATE, Balancer
-from tests.support.haproxy_process import HAProxyProcess
-from tests.support.loopback import free_port
+from testbed.balancer import TEMPLATE, Balancer
+from testbed.haproxy_process import HAProxyProcess
+from testbed.loopback import free_port
 from tests.support.rendering import WHOLE_TEMPLATE, compile_template, render
 
 # Each backend has a usable server that is never checked, and answers with what that server would get.

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli.commands import app
-from tests.support.balancer import Balancer, replace
+from testbed.balancer import Balancer, replace
 from tests.support.rendering import WHOLE_TEMPLATE
 from tests.support.rules import BCRYPT, SHA_512, credentials
 

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import ADMIN_PORT, Balancer
-from tests.support.loopback import free_address
-from tests.support.serf_agent import AgentFailed, SerfAgent
+from testbed.balancer import ADMIN_PORT, Balancer
+from testbed.loopback import free_address
+from testbed.serf_agent import AgentFailed, SerfAgent
 
 RPC_KEY = "canary-of-the-rpc-key"
 GOSSIP_KEY = base64.b64encode(b"canary-of-the-gossip-key-32bytes").decode()

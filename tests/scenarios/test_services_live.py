@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
-from tests.support.balancer import PROGRAM, Balancer
+from testbed.balancer import PROGRAM, Balancer
 
 
 def service(name: str, **changes: object) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 from rosterd.model import RunningServer
-from tests.support.balancer import Balancer, WebNode
+from testbed.balancer import Balancer, WebNode
 
 ZONES = {"services": [{"name": "nodes", "prefer": "zone", "retries": 30}]}
 """One request may have to find every server of the zone down."""

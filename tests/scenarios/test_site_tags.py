@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from rosterd.recording.recorder import frames_of
 from rosterd.recording.replay import replayed
-from tests.support.authority import authority
-from tests.support.balancer import Balancer
+from testbed.authority import authority
+from testbed.balancer import Balancer
+from testbed.web_server import WebServer
 from tests.support.deploying import Run, Site, ask, visitors
 from tests.support.release_server import ReleaseServer
-from tests.support.web_server import WebServer
 
 SETS = {
     "office": {"allow": ["10.0.0.0/8"]},

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.balancer import Balancer, Json, throughout
-from tests.support.haproxy_process import HAProxyProcess
+from testbed.balancer import Balancer, Json, throughout
+from testbed.haproxy_process import HAProxyProcess
+from testbed.web_server import WebServer
 from tests.support.name_server import NameServer
-from tests.support.web_server import WebServer
 
 
 @pytest.fixture

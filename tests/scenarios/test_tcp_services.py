@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.balancer import Balancer, WebNode, throughout
+from testbed.balancer import Balancer, WebNode, throughout
+from testbed.loopback import free_port
 from tests.support.line_server import LineClient, LineServer
-from tests.support.loopback import free_port
 
 PORT = 6379
 ROLE = "cache"

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from compose.traffic.client import get
-from compose.traffic.http import Answer, read_answer
-from compose.traffic.load import Load, LoadPlan, failures
+from demo.traffic.client import get
+from demo.traffic.http import Answer, read_answer
+from demo.traffic.load import Load, LoadPlan, failures
 from rosterd.model import AdminState, Backend, Desired, Nothing, Server
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
@@ -26,13 +26,13 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.planning.diff import compare
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
-from tests.support.frozen import freeze
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.load import load_in_a_task
-from tests.support.loopback import free_address, free_port
+from testbed.frozen import freeze
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.load import load_in_a_task
+from testbed.loopback import free_address, free_port
+from testbed.web_server import WebServer
 from tests.support.rendering import compile_template, render
 from tests.support.waiting import until
-from tests.support.web_server import WebServer
 
 HAPROXY = Path(__file__).parents[2] / "haproxy"
 TEMPLATE = HAPROXY / "haproxy.cfg.j2"

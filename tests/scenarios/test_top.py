@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
+from testbed.reports import each_status
 from tests.support.insight import answering
-from tests.support.reports import each_status
 from tests.support.terminal import ENTER_SCREEN, HIDE_CURSOR, LEAVE_SCREEN, SHOW_CURSOR, Terminal
 
 NO_DAEMON = "no rosterd responds at"

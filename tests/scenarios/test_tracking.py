@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer, WebNode, replace
+from testbed.balancer import Balancer, WebNode, replace
 
 AGAIN = {"name": "again", "hosts": ["again.example"], "match": {"role": "backend"}}
 SERVER_LINE = " id {{ server.id }} weight"

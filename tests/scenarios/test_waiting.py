@@ -12,8 +12,8 @@ import pytest
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, parse_sessions
-from tests.support.balancer import HAPROXY_HOME, Balancer, throughout
-from tests.support.web_server import WebServer
+from testbed.balancer import HAPROXY_HOME, Balancer, throughout
+from testbed.web_server import WebServer
 
 SERVICE = {"name": "nodes", "wait_for_server_s": 80, "max_waiting": 4}
 BRIEF = {"name": "brief", "match": {"role": "none"}, "hosts": ["brief.example"], "wait_for_server_s": 0.2}

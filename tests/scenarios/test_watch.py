@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from rosterd_node import state_handler
-from tests.support.balancer import Balancer
+from testbed.balancer import Balancer
+from testbed.loopback import RPC_PORT, free_address
+from testbed.serf_agent import SerfAgent
 from tests.support.deploying import ask, visitors
-from tests.support.loopback import RPC_PORT, free_address
-from tests.support.serf_agent import SerfAgent
 
 
 class App(socketserver.ThreadingTCPServer):

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from compose.local.cluster import Kind, LocalCluster, Node
-from compose.local.processes import signal_process
-from compose.traffic.client import NoAnswerError, get
-from compose.waiting import ask_until, wait_until
+from demo.local.cluster import Kind, LocalCluster, Node
+from demo.local.processes import signal_process
+from demo.traffic.client import NoAnswerError, get
+from demo.waiting import ask_until, wait_until
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:

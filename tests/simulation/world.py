@@ -17,12 +17,12 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.releases.ejection import Ejection, Outliers
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
+from testbed.members import record
 from tests.simulation.direct_socket import directly
 from tests.simulation.haproxy import DaemonDied, SimulatedHAProxy
 from tests.simulation.manner import Manner
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import Loop
-from tests.support.members import record
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -116,7 +116,7 @@ class Balancer:
     async def _restart(self, death: DaemonDied | None = None) -> None:
         """Start another daemon beside the same HAProxy. It only knows the answers of HAProxy and the agent."""
         self.has_to_restart = False
-        await self.loop.reconciler.deployer.close()
+        await self.loop.reconciler.config_updater.close()
         if death:
             death.undo()
         self.loop = self.begin(self.loop.now)
@@ -182,7 +182,7 @@ class Balancer:
             reconciler.wake("poll")
         for _ in range(MAX_TURNS_OF_A_STEP):
             if not reconciler.wakeup.is_set() and self.next_at - loop.now >= UPDATE_S:
-                await reconciler.deployer.wait_for_file()
+                await reconciler.config_updater.wait_for_file()
             next_at = loop.now + SHORTEST_STEP_S if reconciler.wakeup.is_set() else self.next_at
             if next_at > until:
                 loop.now = until
@@ -280,7 +280,7 @@ async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterato
         yield World(cluster, found)
     finally:
         for balancer in found:
-            await balancer.loop.reconciler.deployer.close()
+            await balancer.loop.reconciler.config_updater.close()
 
 
 def _balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Balancer:

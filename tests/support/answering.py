@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from compose.traffic.client import NoAnswerError, get
+from demo.traffic.client import NoAnswerError, get
 
 
 async def answering(address: str, port: int, requests: int) -> set[str]:

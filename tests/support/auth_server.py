@@ -3,7 +3,7 @@
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 
 SESSION = "Cookie: session=ada"
 LOGIN_PAGE = b"<p>Please log in.</p>\n" * 5000

@@ -7,7 +7,7 @@ from rosterd.model import MemberRecord, Server, Status
 from rosterd.policy import Decision, PolicyInput, decide
 from rosterd.policy.inputs import EndpointHistory, ServersByBackend
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import record
+from testbed.members import record
 
 NODES = ServiceSettings(name="nodes")
 NO_MINIMUM = ServiceSettings(name="nodes", min_servers=0)

@@ -18,8 +18,8 @@ from itertools import count, cycle, islice
 import pytest
 
 from rosterd_node import state_handler
-from tests.support.balancer import Balancer, WebNode
-from tests.support.loopback import RPC_PORT
+from testbed.balancer import Balancer, WebNode
+from testbed.loopback import RPC_PORT
 from tests.support.release_server import ReleaseServer
 
 DECLARED = {

@@ -17,7 +17,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from tools.markdown import Block, Page
+from testbed.markdown import Block, Page
 
 TREE: Final = Path(__file__).resolve().parents[2]
 SHELL: Final = "sh"

@@ -11,8 +11,8 @@ from rosterd.model import MemberRecord, Running, RunningServer
 from rosterd.policy import PolicyInput, decide
 from rosterd.reconcile.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import table_of
-from tests.support.reports import EARLY
+from testbed.members import table_of
+from testbed.reports import EARLY
 
 NODES = ServiceSettings(name="nodes", max_servers=2)
 LIMITS = PolicySettings(networks=(ip_network("10.0.0.0/8"),))

@@ -19,7 +19,7 @@ import sys
 from contextlib import suppress
 from typing import ClassVar, Self
 
-from tests.support.web_server import WebServer
+from testbed.web_server import WebServer
 
 ANSWER_S = 5.0
 

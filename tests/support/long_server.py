@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import ClassVar, Self
 
-from tests.support.web_server import WebServer
+from testbed.web_server import WebServer
 
 ANSWER_S = 10.0
 _LINE = b"4\r\nmore\r\n"

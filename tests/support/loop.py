@@ -220,7 +220,7 @@ class Loop:
         for _ in range(number):
             self.now += step_s
             await self.reconciler.reconcile()
-            await self.reconciler.deployer.wait_for_file()
+            await self.reconciler.config_updater.wait_for_file()
 
 
 def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLATE) -> ConfigRevision:
@@ -251,5 +251,5 @@ async def loop_beside_haproxy(
     try:
         yield loop
     finally:
-        await loop.reconciler.deployer.close()
+        await loop.reconciler.config_updater.close()
         await haproxy.stop()

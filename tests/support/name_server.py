@@ -12,7 +12,7 @@ from typing import Self
 
 import pytest
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 
 _A, _NO_ERROR, _NO_SUCH_NAME = 1, 0x8180, 0x8183
 _HEADER = struct.Struct("!6H")

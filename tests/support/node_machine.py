@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 
 from rosterd_node.join_token import Token, encode
-from tests.support.balancer import HAPROXY_HOME, Balancer
-from tests.support.loopback import RPC_PORT
-from tests.support.web_server import WebServer
+from testbed.balancer import HAPROXY_HOME, Balancer
+from testbed.loopback import RPC_PORT
+from testbed.web_server import WebServer
 
 KEY = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 

@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from rosterd.proxy.runtime_api.master import parse_proc
-from tests.support.balancer import Balancer, WebNode
-from tests.support.web_server import WebServer
+from testbed.balancer import Balancer, WebNode
+from testbed.web_server import WebServer
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 LOWEST_PORT = 1024

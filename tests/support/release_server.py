@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
-from tests.support.web_server import WebServer
+from testbed.web_server import WebServer
 
 
 @dataclass(frozen=True, slots=True)

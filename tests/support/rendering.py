@@ -21,9 +21,9 @@ from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 from rosterd.settings.schema import effective_service
-from tests.support import jinja_cache
-from tests.support.forked_rosterd import RENDERER
-from tools.markdown import Page
+from testbed import jinja_cache
+from testbed.forked_rosterd import RENDERER
+from testbed.markdown import Page
 
 jinja_cache.install()
 

@@ -11,8 +11,8 @@ from email.message import Message
 from rosterd.config.rule_files import with_rule_files
 from rosterd.proxy.config_text.host_map import map_of
 from rosterd.settings import Settings
-from tests.support.haproxy_process import HAProxyProcess
-from tests.support.loopback import free_port
+from testbed.haproxy_process import HAProxyProcess
+from testbed.loopback import free_port
 from tests.support.rendering import EXTENDS, blueprint_of, compile_template, desired_of
 
 BCRYPT = "$2y$04$QMQ3ijAHQeRjzdWdWZR22.K8UwnQuc0l2MU9.0bS/8FW4GuvfApnm"

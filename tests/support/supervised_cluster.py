@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from compose.local.cluster import LocalCluster
+from demo.local.cluster import LocalCluster
 
 
 @contextmanager

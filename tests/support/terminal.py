@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Self, TypeVar
 
-from tests.support.balancer import until
+from testbed.balancer import until
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from compose.__main__ import app as compose_app
+from demo.__main__ import app as compose_app
 from rosterd import compat, errors
 from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
@@ -20,11 +20,11 @@ from rosterd.errors import RosterdError
 from rosterd.model import Change, Server, Transition
 from rosterd.reconcile import journal as member_events
 from rosterd.settings import CheckSettings, Settings
+from testbed.markdown import Page, spans
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
 from tests.support.logged_events import Logged, logged_events
 from tools.generated_docs import documents
-from tools.markdown import Page, spans
 
 TREE = Path(__file__).resolve().parents[2]
 DAEMON = TREE / "daemon" / "rosterd"

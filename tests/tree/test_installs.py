@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.markdown import Page
+from testbed.markdown import Page
 
 TREE = Path(__file__).resolve().parents[2]
 OTHERS = {".git", ".venv", ".run", ".programs", ".fresh", ".mutants", "wheels", "build", "dist", "__pycache__"}

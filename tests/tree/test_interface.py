@@ -10,12 +10,12 @@ from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.settings import Settings
 from rosterd.settings.load import variable_of
+from testbed import forked_rosterd
+from testbed.shipped import SHIPPED_SOURCE
 from tests.compat import interface
 from tests.compat.releases import COMMITS, TREE, recorded
-from tests.support import forked_rosterd
 from tests.support.clean_environment import clean_environment
 from tests.support.rendering import compile_template, extending, render
-from tests.support.shipped import SHIPPED_SOURCE
 
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""

@@ -1,10 +1,10 @@
-"""Rules for the tests themselves: shared code is in `tests/support`."""
+"""Rules for the tests themselves: shared code is in `testbed` and `tests/support`."""
 
 import re
 from pathlib import Path
 
 TREE = Path(__file__).parents[2]
-FOLDERS = ("compose", "tests", "tools", "webapp")
+FOLDERS = ("compose", "demo", "testbed", "tests", "tools", "webapp")
 ASKED_EVENT = re.compile(r"\b(?:events|wait_event|only_event)\(\s*\"([\w.]+)\"")
 LISTED_EVENT = re.compile(r"`(\w+\.[\w.]+)`")
 IMPORT_OF_A_TEST = re.compile(r"^\s*(?:from|import) [\w.]*\btest_\w+(?: import| as|$)", re.MULTILINE)

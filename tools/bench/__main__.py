@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, NoReturn
 
 from rich.console import Console
 
-from tests.support.haproxy_process import BINARY
-from tests.support.versions import first_line, serf_in_path
+from testbed.haproxy_process import BINARY
+from testbed.versions import first_line, serf_in_path
 from tools.bench.figures import NOT_MEASURED, Figures
 from tools.bench.goals import print_goals
 from tools.bench.machine import ABOUT, SPEED, hardware, speed

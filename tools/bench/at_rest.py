@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import psutil
 
-from tests.support.balancer import PROGRAM
+from testbed.balancer import PROGRAM
 from tools.bench.accounting import children_of, cpu_s, rss_mb
 from tools.bench.figures import Figures, median, rounded
 from tools.bench.place import LONG_S, Place

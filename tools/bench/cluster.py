@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self
 
-from tests.support.loopback import free_address
-from tests.support.serf_agent import AgentFailed, SerfAgent
+from testbed.loopback import free_address
+from testbed.serf_agent import AgentFailed, SerfAgent
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.waiting import until
 

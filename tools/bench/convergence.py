@@ -15,8 +15,8 @@ from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
 
-from tests.support.balancer import Balancer, WebNode
-from tests.support.polling import until
+from testbed.balancer import Balancer, WebNode
+from testbed.polling import until
 
 NUMBERS = (2, 5, 20)
 CHANGES = 20

@@ -1,6 +1,6 @@
 """A Docker host with a balancer and applications, set up as rosterd's quick start or Traefik's would be.
 
-The host has an engine and a network of its own (`tests.e2e.lab`), so its port 80 and its firewall are not the
+The host has an engine and a network of its own (`testbed.containers.lab`), so its port 80 and its firewall are not the
 machine's. Requests come from another address on that network.
 """
 
@@ -17,11 +17,11 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from compose import HOME
 from compose.containers.engine import Engine, EngineError
 from compose.containers.images import make_images
-from compose.local.node import HOME
-from tests.e2e.lab import open_lab
-from tests.e2e.quick_start import COMPOSE_FILE, DEPLOY, Response, build, build_app, failed
+from testbed.containers.lab import open_lab
+from testbed.containers.quick_start import COMPOSE_FILE, DEPLOY, Response, build, build_app, failed
 from tools.bench import programs
 from tools.bench.contenders.contender import found
 from tools.bench.peers import TRAEFIK_OPTIONS, write_traefik_routes
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from contextlib import AbstractContextManager
 
-    from tests.e2e.hosts import Host
-    from tests.e2e.lab import Stranger
+    from testbed.containers.hosts import Host
+    from testbed.containers.lab import Stranger
 
 APP_IMAGE = "rosterd-bench-app"
 FIRST_APP = "app"

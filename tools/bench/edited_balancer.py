@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.support.authority import Issued, authority
+from testbed.authority import Issued, authority
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import replace
 from tools.bench.contenders.rosterd import RosterdReload
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
 
-    from tests.support.haproxy_process import HAProxyProcess
+    from testbed.haproxy_process import HAProxyProcess
     from tools.bench.contenders.contender import Contender
 
 ZONE = "near"

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.support.authority import Issued, authority
-from tests.support.loopback import free_address, is_free
+from testbed.authority import Issued, authority
+from testbed.loopback import free_address, is_free
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.contenders.contender import end, replace
 from tools.bench.contenders.envoy import TYPES, Json, endpoint, http_manager, route_to, socket_address, started

@@ -10,7 +10,7 @@ from functools import partial
 from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING, Protocol
 
-from tests.support.handshake import certificate_shown
+from testbed.handshake import certificate_shown
 from tools.bench.figures import Figures, rounded, spread
 from tools.bench.waiting import FINE_S, until
 

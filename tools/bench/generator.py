@@ -38,7 +38,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from itertools import cycle
 
-from tests.support.handshake import ANY_CERTIFICATE
+from testbed.handshake import ANY_CERTIFICATE
 from tools.bench.event_loop import READABLE, WRITABLE, Poller, ignore_interrupt
 from tools.bench.samples import Outcome, Sample, number_of, packed
 

@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.support.loopback import free_address
-from tests.support.slow_process import slowed
+from testbed.loopback import free_address
+from testbed.slow_process import slowed
 from tools.bench.children import WEB_PORT
 from tools.bench.figures import Figures, spread
 from tools.bench.place import timed

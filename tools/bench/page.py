@@ -1,4 +1,7 @@
-"""The tables of `docs/project/benchmark.md`: a selection from one run. `tools/generated_docs.py` writes them into the page."""
+"""The tables of `docs/project/benchmark.md`: a selection from one run.
+
+`tools/generated_docs.py` writes them into the page.
+"""
 
 from __future__ import annotations
 

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from tests.support.authority import authority
-from tests.support.loopback import is_free
+from testbed.authority import authority
+from testbed.loopback import is_free
 from tools.bench import programs
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import end, replace

@@ -26,7 +26,7 @@ from tools.bench.waiting import FINE_S, until
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from tests.support.haproxy_process import HAProxyProcess
+    from testbed.haproxy_process import HAProxyProcess
     from tools.bench.played_cluster import PlayedCluster
     from tools.bench.scenarios.scenario import Bench
 

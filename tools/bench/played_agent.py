@@ -7,7 +7,7 @@ import threading
 from dataclasses import replace
 from typing import TYPE_CHECKING, Self
 
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import free_address
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import free_address
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.contenders.rosterd import DaemonProcess
 from tools.bench.played_agent import PlayedAgent

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from testbed.programs.fetch import FOLDER, fetch
+from testbed.programs.packages import FetchFailedError, run
+from testbed.programs.versions import PROGRAMS
 from tools.bench.contenders.contender import found
 from tools.bench.time_limit import not_counted
-from tools.matrix.fetch import FOLDER, fetch
-from tools.matrix.packages import FetchFailedError, run
-from tools.matrix.versions import PROGRAMS
 
 _FETCH_S = 300.0
 

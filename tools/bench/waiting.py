@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, TypeVar, cast
 
-from tests.support import polling
+from testbed import polling
 
 if TYPE_CHECKING:
     from collections.abc import Callable

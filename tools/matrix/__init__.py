@@ -1,8 +1,5 @@
-"""The tested versions of HAProxy and Serf, and the matrix of test suites for them.
+"""The matrix of test suites for the versions of HAProxy and Serf in `testbed.programs`.
 
-- `versions`  the versions and their sources
-- `fetch`     installs one into `.programs/`: `make haproxy VERSION=3.4`, `make serf VERSION=0.10.1`
-- `packages`  makes Debian packages of another release run on this one
 - `suites`    the test suites for each version
 - `options`   the options of a run
 - `run`       runs one suite with one version, and counts the tests

@@ -23,14 +23,14 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from tests.support.versions import first_line
-from tools.matrix.fetch import TREE, fetch
+from testbed.programs.fetch import TREE, fetch
+from testbed.programs.packages import FetchFailedError
+from testbed.programs.versions import HAPROXY, SERF
+from testbed.versions import first_line
 from tools.matrix.options import Options, WrongUsage, options_of
-from tools.matrix.packages import FetchFailedError
 from tools.matrix.run import Programs, run_and_repeat, run_suite
 from tools.matrix.suites import NEW_SERF, Row, Suite
 from tools.matrix.table import Count, Result, as_json, problems_of, table_of
-from tools.matrix.versions import HAPROXY, SERF
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

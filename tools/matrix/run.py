@@ -2,7 +2,7 @@
 
 The version is selected by PATH alone, as a user would do it: the tests' HAProxy, the daemon's `haproxy -c` and the
 demo's nodes all find the same program. This is checked: each HAProxy and each agent that a test starts must be the
-expected one (tests/support/versions.py), and so must those in the demo's report.
+expected one (testbed/versions.py), and so must those in the demo's report.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree as ET
 
-from tools.matrix.fetch import TREE
+from testbed.programs.fetch import TREE
+from testbed.programs.versions import haproxy_branch
 from tools.matrix.table import Count
-from tools.matrix.versions import haproxy_branch
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from compose.local.network import NoNetworkError
-from compose.local.node import ClusterError
-from compose.waiting import WaitedInVainError
-from tests.support.versions import first_line, serf_in_path
+from compose.commands import ClusterError
+from demo.local.network import NoNetworkError
+from demo.waiting import WaitedInVainError
+from testbed.versions import first_line, serf_in_path
 from tools.soak.faults import FAULTS
 from tools.soak.load import RATE
 from tools.soak.options import Options, WrongUsage, options_of

@@ -17,11 +17,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from compose.local.cluster import ClusterError, Kind, LocalCluster, Node
-from compose.local.processes import signal_process
-from compose.local.run_directory import RunDirectory
-from compose.traffic.client import get_object
-from compose.waiting import WaitedInVainError
+from demo.local.cluster import ClusterError, Kind, LocalCluster, Node
+from demo.local.processes import signal_process
+from demo.local.run_directory import RunDirectory
+from demo.traffic.client import get_object
+from demo.waiting import WaitedInVainError
 from rosterd.errors import ProxyError
 from rosterd.model.members_only import MembersOnly
 from rosterd.model.running import WAIT_SERVER

@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from compose.local.node import ClusterError
-from compose.waiting import WaitedInVainError
+from compose.commands import ClusterError
+from demo.waiting import WaitedInVainError
 from rosterd.errors import ProxyError
-from tests.support.serf_agent import AgentFailed
+from testbed.serf_agent import AgentFailed
 from tools.soak import census
 from tools.soak.ledger import Ledger
 

@@ -588,7 +588,7 @@ def roll(
     back on every balancer. The first node that does not return, or fails more requests than the rest, stops the
     rolling restart.
     """
-    from rosterd.cli.roll import Roll, roll_over
+    from rosterd.cli.rolling.roll import Roll, roll_over
 
     tags = {tag: value for tag, _, value in (text.partition("=") for text in match or ["role=backend"])}
     steps = Roll(command, tags, after, at_most, wait, command_timeout, close, watch_s)
@@ -854,11 +854,11 @@ def override(*, settings: Path | None, reason: str) -> int:
 
     The override lasts until the guard disengages. Exit code 1 if the guard is not engaged.
     """
-    from rosterd.cli import nodes, queries
+    from rosterd.cli import cluster, queries
 
     code = queries.override_guard(settings)
     if code == 0:
-        nodes.note_act(settings, "guard override", reason)
+        cluster.note_act(settings, "guard override", reason)
     return code
 
 

@@ -22,8 +22,8 @@ from urllib.parse import unquote
 
 from pydantic import TypeAdapter
 
-from rosterd.cli.nodes import ANSWER_WITHIN_S, Cluster, cluster_for
-from rosterd.cli.watch import comparisons_in
+from rosterd.cli.cluster import ANSWER_WITHIN_S, Cluster, cluster_for
+from rosterd.cli.rolling.watch import comparisons_in
 from rosterd.errors import NodeError, SerfError
 from rosterd.escaping import escaped
 from rosterd.members.validation import parse_member

@@ -12,19 +12,16 @@ from typing import Final
 
 import click
 
-from rosterd.cli.nodes import note_act
+from rosterd.cli.cluster import Cluster, cluster_for, note_act
 from rosterd.cli.output import print_json
 from rosterd.cli.service_names import service_meant
 from rosterd.errors import NodeUnknown, NodeUnmoved
-from rosterd.escaping import shown_name
-from rosterd.members.table import ROLE, lost_balancers
 from rosterd.serf import maintenance_query as query
 from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
-from rosterd.serf.rpc import ask_balancers, members
-from rosterd.settings import SerfSettings, load_serf
+from rosterd.serf.node_names import Node
+from rosterd.settings import load_serf
 
-ANSWER_WITHIN_S: Final = 2.0
 INTERVAL_S: Final = 0.1
 
 _SILENT: Final = "does not respond: its rosterd is stopped or too old; a stopped one catches up when it is back"
@@ -48,11 +45,10 @@ def switch(settings_file: Path | None, service: str, within_s: float, reason: st
         NodeUnknown: no balancer has such a service; nothing was changed.
         NodeUnmoved: some balancer does not have the change; the others have it.
     """
-    serf = load_serf(settings_file)
-    service = service_meant(serf, service)
+    service = service_meant(load_serf(settings_file), service)
     if not NAME.fullmatch(service):
         raise NodeUnknown(f"{service[:80]!r} is not the name of a service, or one of its hosts")
-    states = asyncio.run(_switch(serf, service, within_s, on=on))
+    states = asyncio.run(_switch(cluster_for(settings_file, ()), service, within_s, on=on))
     note_act(settings_file, f"{'maint' if on else 'ready'} --service {service}", reason)
     problems = {name: "" if state in _DONE[on] else _OBSTACLES.get(state, _SILENT) for name, state in states.items()}
     if as_json:
@@ -65,15 +61,15 @@ def switch(settings_file: Path | None, service: str, within_s: float, reason: st
     return 0
 
 
-async def _switch(serf: SerfSettings, service: str, within_s: float, *, on: bool) -> Mapping[str, str]:
+async def _switch(cluster: Cluster, service: str, within_s: float, *, on: bool) -> Mapping[str, str]:
     """Return the last state of the service on each balancer; empty for one that does not respond."""
-    address, key, clock = serf.host_port, serf.plain_auth_key, asyncio.get_running_loop().time
-    balancers = [each for each in await members(address, key) if each.tags.get(b"role") == ROLE.encode()]
-    alive = [shown_name(each.name) for each in balancers if each.status == b"alive"]
-    states = dict.fromkeys(sorted((*alive, *(shown_name(each.name) for each in lost_balancers(balancers)))), "")
+    clock = asyncio.get_running_loop().time
+    balancers = await cluster.balancers()
+    alive = [each for each in balancers if each.is_alive]
+    states = dict.fromkeys(sorted(each.name for each in balancers), "")
     switches, give_up_at, is_sent = Switches(), clock() + within_s, False
     while True:
-        found = await _ask(serf, Message(switches, service), alive)
+        found = await _ask(cluster, Message(switches, service), alive)
         states |= {name: each.state for name, each in found.items()}
         switches = reduce(Switches.merged, (each.switches for each in found.values()), switches)
         is_listed = service in switches.services
@@ -84,7 +80,8 @@ async def _switch(serf: SerfSettings, service: str, within_s: float, *, on: bool
             if not switches.fits:
                 raise NodeUnmoved("too many services are in maintenance: use `maintenance = true` in the settings")
             continue
-        if all(states[name] in {*_DONE[on], query.BY_KEY, query.UNFIT} for name in alive) or clock() >= give_up_at:
+        is_settled = all(states[each.name] in {*_DONE[on], query.BY_KEY, query.UNFIT} for each in alive)
+        if is_settled or clock() >= give_up_at:
             if not is_sent:
                 raise NodeUnmoved("no balancer responds: its rosterd is stopped or too old; nothing was changed")
             return states
@@ -96,9 +93,9 @@ def _refuse_unknown(service: str, states: set[str]) -> None:
         raise NodeUnknown(f"no balancer has an HTTP service {service} that is no canary: `rosterd status` lists them")
 
 
-async def _ask(serf: SerfSettings, message: Message, names: list[str]) -> Mapping[str, Message]:
+async def _ask(cluster: Cluster, message: Message, balancers: list[Node]) -> Mapping[str, Message]:
     payload, found = payload_of(message), {}
-    responses = await ask_balancers(serf.host_port, serf.plain_auth_key, QUERY, payload, names, ANSWER_WITHIN_S)
+    responses = await cluster.ask(QUERY, payload, balancers)
     for name, response in responses.items():
         with contextlib.suppress(InvalidPayload):
             found[name] = message_in(response)

@@ -29,6 +29,7 @@ from rosterd.daemon.maintenance import Maintenance
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.model import Address, Snapshot
 from rosterd.model.member import BalancerState
+from rosterd.model.seed import parse_seed
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
@@ -58,7 +59,7 @@ from rosterd.serf import (
 from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
 from rosterd.serf.host_lists import HostLists
 from rosterd.serf.rpc import ask_balancers, round_trips
-from rosterd.serf.seeds import AntiEntropy, SeedJoiner, parse_seed
+from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfListener, SerfTiming, Subscription
 from rosterd.settings import ProxySettings, SerfSettings, Settings, earlier_stops
 from rosterd.system.sd_notify import Notifier

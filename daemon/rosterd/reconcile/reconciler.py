@@ -36,9 +36,9 @@ from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.config_updater import ConfigUpdater
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
-from rosterd.reconcile.deployer import ConfigDeployer
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
@@ -178,7 +178,7 @@ class Reconciler:
         self.certificates = CertificateKeeper(deps.runtime, clock, time.time)
         self.acme = AcmeManager(self.certificates, lambda: balancers_of(membership.table, self.decider.own_address))
         self.updater = RuntimeUpdater(deps.runtime, metrics)
-        self.deployer = ConfigDeployer(
+        self.config_updater = ConfigUpdater(
             installer=deps.installer,
             rollout=rollout,
             metrics=metrics,
@@ -203,7 +203,7 @@ class Reconciler:
         await self._track_health(now)
         outcome = await self._decide(now)
         if outcome is None:
-            self.deployer.cancel_reload()
+            self.config_updater.cancel_reload()
             return
         await self.acme.prepare(outcome.revision.settings)
         await self.certificates.prepare(outcome.revision.settings)
@@ -232,9 +232,9 @@ class Reconciler:
             self.rollout.note_alive(self._clock())
             await self._follow_checks(running)
         elif self.observer.has_exited:
-            await self.deployer.on_haproxy_exit()
+            await self.config_updater.on_haproxy_exit()
         if self.observer.was_away:
-            self.deployer.on_haproxy_back()
+            self.config_updater.on_haproxy_back()
         if found := running or self.observer.relayed:
             await self.decider.inherit(found, self._clock())
 
@@ -256,10 +256,10 @@ class Reconciler:
             if self._startup.is_complete:
                 self._notifier.reloading()
             self._edits.read_anyway()
-            self.deployer.on_edit()
+            self.config_updater.on_edit()
         if self._edits.take(self.membership.table):
             self._journal.begin("file")
-            self.deployer.on_edit()
+            self.config_updater.on_edit()
         if self._startup.is_complete and not self._edits.are_under_way:
             self._notifier.ready()
 
@@ -289,7 +289,7 @@ class Reconciler:
         if self.decider.decision is None and not self._knows_enough(now):
             return None
         if self.decider.outcome is None:
-            self.decider.inherit_check_intervals(self.deployer.config_on_disk())
+            self.decider.inherit_check_intervals(self.config_updater.config_on_disk())
         self._journal.members_changed(await self.decider.take_members(now))
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
@@ -301,7 +301,7 @@ class Reconciler:
         except TemplateError as error:
             if self.rollout.is_on_trial(revision):
                 self.wake("rejection")  # the last good revision takes over at once
-            self.deployer.on_template_error(revision, error)
+            self.config_updater.on_template_error(revision, error)
             return None
 
     async def _update_services(self, now: float) -> bool:
@@ -339,9 +339,9 @@ class Reconciler:
     def _knows_enough(self, now: float) -> bool:
         """The first decision waits for both sides, so that it removes no server that HAProxy already runs."""
         has_members, has_haproxy = self.agent.snapshot is not None, self.haproxy.running is not None
-        if has_members and (has_haproxy or self.decider.has_inherited or not self.deployer.has_file):
+        if has_members and (has_haproxy or self.decider.has_inherited or not self.config_updater.has_file):
             return True
-        if not has_members and not has_haproxy and self.deployer.has_file:
+        if not has_members and not has_haproxy and self.config_updater.has_file:
             return False  # nothing is known that could improve on the file
         return self._startup.has_waited_enough(now)
 
@@ -361,7 +361,7 @@ class Reconciler:
     async def _plan(self, goal: Goal, now: float) -> Planned:
         running, before = self.haproxy.running, self.planner.planned
         if running is not None and not self.planner.knows_config_of(running):
-            on_disk, good = self.deployer.config_on_disk(), self.deployer.last_good_config()
+            on_disk, good = self.config_updater.config_on_disk(), self.config_updater.last_good_config()
             learn = partial(self.planner.learn_config, goal.outcome.desired, running, on_disk=on_disk, good=good)
             await self._steps.run(learn, sum(map(len, running.backends.values())))
         worker = WorkerState(
@@ -405,28 +405,28 @@ class Reconciler:
     # --- apply -----------------------------------------------------------------------------------------------------
 
     async def _apply(self, planned: Planned, goal: Goal) -> None:
-        plan, outcome, deployer = planned.plan, goal.outcome, self.deployer
+        plan, outcome, config_updater = planned.plan, goal.outcome, self.config_updater
         if isinstance(plan, Reload):
             await self._work_toward_reload(plan, planned.meanwhile, goal)
             return
-        deployer.cancel_reload()
+        config_updater.cancel_reload()
         if plan is None:  # HAProxy is away, and will start from the file
             has_servers = self.decider.has_inherited or any(outcome.decision.lines.values())
-            if has_servers or not (deployer.has_file or self._startup.awaits_servers(self._clock())):
-                await deployer.write_now(outcome)
+            if has_servers or not (config_updater.has_file or self._startup.awaits_servers(self._clock())):
+                await config_updater.write_now(outcome)
         elif isinstance(plan, Nothing):
             await self._on_converged(planned, outcome)
-            await deployer.write_soon(outcome)
+            await config_updater.write_soon(outcome)
             if not planned.lines:  # otherwise HAProxy runs without some lines, which are thus unproven
-                deployer.keep_as_good(outcome.desired)
-        elif plan.actions and not await deployer.validate(outcome):  # a rejected edit must leave no trace
+                config_updater.keep_as_good(outcome.desired)
+        elif plan.actions and not await config_updater.validate(outcome):  # a rejected edit must leave no trace
             self.wake("rejection")
         else:
             await self._update_servers(plan, outcome.desired)
             if is_settled(plan, self.planner.transitions.slow_first_checks(self._clock())):
                 await self._on_converged(planned, outcome)
             if not goal.is_on_trial:
-                await deployer.write_soon(outcome)
+                await config_updater.write_soon(outcome)
 
     async def _update_servers(self, step: Runtime | Reload, desired: Desired) -> None:
         """Send the step's runtime commands, read the result back, and schedule the next step."""
@@ -465,13 +465,13 @@ class Reconciler:
         """Reload once that is due, which may take minutes. Until then, `step` keeps the last good revision current."""
         outcome, proven = goal.outcome, goal.proven
         is_first = not self._startup.is_complete and self.agent.snapshot is not None
-        self.deployer.request_reload(outcome.desired, at_once=is_first or self.rollout.goes_back)
+        self.config_updater.request_reload(outcome.desired, at_once=is_first or self.rollout.goes_back)
         if proven is not None and (running := self.haproxy.running) is not None:
             if isinstance(step, Runtime | Reload) and (step.actions or step.waits):
                 await self._update_servers(step, proven.desired)
             if self.rollout.last_good is not None and is_of_revision(proven.desired.structure, running.structure):
-                await self.deployer.write_soon(proven)
-        if await self.deployer.ready_to_reload(plan):
+                await self.config_updater.write_soon(proven)
+        if await self.config_updater.ready_to_reload(plan):
             await self._reload(plan, outcome)
 
     async def _reload(self, plan: Reload, outcome: Outcome) -> None:
@@ -481,7 +481,7 @@ class Reconciler:
         if self.observer.silence.has_lost_socket:
             detour = await self._deps.renderer.configuration(outcome.revision, outcome.detour_variables())
         try:
-            applied = await self.deployer.reload(outcome, plan, detour)
+            applied = await self.config_updater.reload(outcome, plan, detour)
         except ReloadPostponed:
             self._journal.resume_trace(trace)
             return
@@ -493,7 +493,7 @@ class Reconciler:
             return
         self.updater.on_reloaded()
         mismatch = await self._read_back(applied, outcome)
-        self.deployer.finish_reload(outcome, plan, mismatch)
+        self.config_updater.finish_reload(outcome, plan, mismatch)
         if not mismatch:
             self._journal.reloaded(trace, plan, applied)
             await self._prove(outcome)
@@ -552,7 +552,7 @@ class Reconciler:
             stopped.cancel()
             self.overdue.close()
             self.heirs.close()
-            await self.deployer.close()
+            await self.config_updater.close()
 
     async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:
         """Make a pass, and return the seconds until the next. A bug must not end the daemon: a new poll may heal it."""
@@ -565,7 +565,7 @@ class Reconciler:
             log.exception("reconcile.failed", effect="the daemon reads again what HAProxy runs")
             self._journal.metrics.pass_failed()
             self.observer.forget()
-            self.deployer.on_bug()
+            self.config_updater.on_bug()
             await asyncio.wait({stopped}, timeout=AFTER_BUG_S)
             return 0.0
 
@@ -573,7 +573,7 @@ class Reconciler:
         now, decision = self._clock(), self.decider.decision
         deadlines = decision.review_at if decision else None, self._stale_at, self._startup.first_file_at
         times = [self.polls.due_at, *(at for at in deadlines if at is not None and at > now)]
-        if (deploy_at := self.deployer.due_at) is not None:
+        if (deploy_at := self.config_updater.due_at) is not None:
             times.append(deploy_at)
         return max(0.0, min(times) - now)
 
@@ -601,13 +601,13 @@ class Reconciler:
 
     async def flush(self) -> None:
         """Write what the file still lacks: HAProxy may be restarted next."""
-        await self.deployer.wait_for_file()
+        await self.config_updater.wait_for_file()
         outcome = self.decider.outcome
-        if outcome is None or not self.deployer.is_write_pending:
+        if outcome is None or not self.config_updater.is_write_pending:
             return
         goal = await self.decider.goal(outcome, self._clock())
         if goal.proven is not None:
-            await self.deployer.write_now(goal.proven, is_last_chance=True)
+            await self.config_updater.write_now(goal.proven, is_last_chance=True)
 
     # --- for the rest of the daemon --------------------------------------------------------------------------------
 
@@ -649,7 +649,7 @@ class Reconciler:
         return self._clock() < self._pass_began_at + max_s
 
     def report(self) -> Report:
-        agent, haproxy, decider, deployer = self.agent, self.haproxy, self.decider, self.deployer
+        agent, haproxy, decider, config_updater = self.agent, self.haproxy, self.decider, self.config_updater
         revision = self.rollout.last_good_or_candidate
         settings = revision.settings
         return Report(
@@ -666,7 +666,7 @@ class Reconciler:
             template_servers=self.membership.template_servers,
             refused=self.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
             desired=decider.generation,
-            on_disk=deployer.generation,
+            on_disk=config_updater.generation,
             running=haproxy.running,
             runs=haproxy.generation,
             health=self.health.servers,
@@ -681,8 +681,8 @@ class Reconciler:
             proxy_since=haproxy.reachability.since,
             proxy_error=haproxy.reachability.error,
             revision_error=self.rollout.error,
-            action_error=deployer.error,
-            config_file_pending=deployer.is_write_pending,
+            action_error=config_updater.error,
+            config_file_pending=config_updater.is_write_pending,
             departed=self.planner.transitions.departed,
             penalties=self.membership.penalties,
             services=revision.table.services,
@@ -702,9 +702,9 @@ class Reconciler:
             acme=self.acme.schedule(),
             time_of_day=self.certificates.time_of_day(),
             check_interval_factors=decider.check_interval_factors,
-            reloads=deployer.reloads,
-            reloads_failed=deployer.reloads_failed,
-            last_reload=deployer.last_reload,
+            reloads=config_updater.reloads,
+            reloads_failed=config_updater.reloads_failed,
+            last_reload=config_updater.last_reload,
         )
 
     @property
@@ -713,7 +713,7 @@ class Reconciler:
             "Serf": self.agent.reachability.error,
             "HAProxy": self.haproxy.reachability.error,
             "edit": self.rollout.error,
-            "apply": self.deployer.error,
+            "apply": self.config_updater.error,
         }
         problems = (f"{side}: {error.splitlines()[0]}" for side, error in errors.items() if error)
         return "; ".join((f"{self.decider.server_count} servers", *problems))

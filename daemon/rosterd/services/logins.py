@@ -1,4 +1,7 @@
-"""The keys of forward authentication, and of the exemptions from it and from passwords. Pure. See docs/guide/access.md."""
+"""The keys of forward authentication, and of the exemptions from it and from passwords. Pure.
+
+See docs/guide/access.md.
+"""
 
 from __future__ import annotations
 

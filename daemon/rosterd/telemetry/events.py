@@ -1,4 +1,7 @@
-"""Log events: rate limits, grouping, and the buffer behind `/v1/events`. docs/reference/log-events.md lists the events."""
+"""Log events: rate limits, grouping, and the buffer behind `/v1/events`.
+
+docs/reference/log-events.md lists the events.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""A Docker host as one member of the cluster. docs/guide/hosts.md is the manual, and docs/project/design.md has the reasons.
+"""A Docker host as one member of the cluster.
+
+docs/guide/hosts.md is the manual, and docs/project/design.md has the reasons.
 
 The registrar has the Docker socket and listens on nothing. It reports the labelled containers to the host's `agent`,
 which has no Docker socket. The agent runs Serf, gives each container a port of the host (`inventory`, `firewall`), and

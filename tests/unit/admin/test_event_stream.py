@@ -18,9 +18,9 @@ from rosterd.admin.http.contract import STREAM
 from rosterd.admin.http.listener import MAX_STREAMS
 from rosterd.admin.server import serving
 from rosterd.telemetry.events import EventBuffer
+from testbed.loopback import free_port
+from testbed.reports import EARLY
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.reports import EARLY
 
 LONG = ["x" * 2_000] * 25
 """A value that the history keeps whole. Longer texts and lists are truncated."""

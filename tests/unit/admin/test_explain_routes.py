@@ -8,10 +8,10 @@ import pytest
 
 from rosterd.admin.client import ask
 from rosterd.settings import AdminSettings
+from testbed.loopback import free_port
+from testbed.members import record, table_of
+from testbed.reports import EARLY
 from tests.support.insight import answering
-from tests.support.loopback import free_port
-from tests.support.members import record, table_of
-from tests.support.reports import EARLY
 
 
 @pytest.mark.parametrize("name", ["n" * 128, "\\u0007" * 250], ids=["longest valid name", "name of control characters"])

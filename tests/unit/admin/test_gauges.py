@@ -15,9 +15,9 @@ from rosterd.admin.server import serving
 from rosterd.api.overview import overview_of
 from rosterd.model import Change, SetWeight, Transition
 from rosterd.telemetry.metrics import Metrics
+from testbed.loopback import free_port
+from testbed.reports import OLD_WORKER, at_work
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.reports import OLD_WORKER, at_work
 
 PROMETHEUS = (
     "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,"

@@ -14,9 +14,9 @@ from rosterd.admin.http.connection import RateLimiter
 from rosterd.admin.server import OPENAPI, application
 from rosterd.api.explain import explanation
 from rosterd.api.status import ready_answer
+from testbed.reports import EARLY, at_work
 from tests.support.answers import members_answer, status_answer
 from tests.support.insight import insight
-from tests.support.reports import EARLY, at_work
 from tools.openapi import strict_adapters
 
 DOCUMENT: dict[str, Any] = json.loads(OPENAPI.read_text(encoding="utf-8"))

@@ -28,10 +28,10 @@ from rosterd.proxy.runtime_api.stats import NOT_ASKED
 from rosterd.reconcile.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.telemetry.metrics import Metrics
+from testbed.members import EVERY_NAME, clusters
+from testbed.reports import EARLY, NODES
 from tests.support.answers import members_answer, status_answer
 from tests.support.insight import insight
-from tests.support.members import EVERY_NAME, clusters
-from tests.support.reports import EARLY, NODES
 from tools.openapi import without_old_fields
 
 OTHERS = ServiceSettings(name="others", match={"role": "other"})

@@ -22,11 +22,11 @@ from rosterd.model.fingerprint import of_desired
 from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.settings import PolicySettings
+from testbed.loopback import free_port
+from testbed.members import record, table_of
+from testbed.reports import NODES, TRAFFIC, at_work, each_status
 from tests.support.answers import members_answer, status_answer
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.members import record, table_of
-from tests.support.reports import NODES, TRAFFIC, at_work, each_status
 
 REPORT = each_status()
 MANY = 4_000

@@ -8,8 +8,8 @@ from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, ow
 from rosterd.api.schema import Balancers
 from rosterd.model.member import BalancerState
 from rosterd.serf.rules_query import RuleList
-from tests.support.members import record, table_of
-from tests.support.reports import at_work
+from testbed.members import record, table_of
+from testbed.reports import at_work
 
 ALIKE = BalancerState("0.1.0", "3.0.1", is_ready=True, members=5, servers_digest="a", digests={}, serving_for_s=90.0)
 

@@ -15,9 +15,9 @@ from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.routes import Route
 from rosterd.services.table import ServiceTable
 from rosterd.settings import ServiceSettings
+from testbed.members import record, table_of
 from tests.page.scenes import quiet, service
 from tests.support.explained import report
-from tests.support.members import record, table_of
 
 TAGS = {"node": "app", "role": "backend", "port": "61000", "registrar": "a/1", "registrar.target": "172.18.0.2:8000"}
 RUNNING = HostList({"app-r": TAGS})

@@ -16,9 +16,9 @@ from rosterd.reconcile.report import Report
 from rosterd.releases.ejection import Ejection
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
 from rosterd.weights.effective import Facts, weigh
+from testbed.members import record, table_of
+from testbed.reports import EARLY, SEEN
 from tests.support.explained import EMPTY, LIMITS, NODES, report
-from tests.support.members import record, table_of
-from tests.support.reports import EARLY, SEEN
 
 WEB = record("web-1")
 DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}

@@ -5,7 +5,7 @@ import pytest
 
 from rosterd.api.explain import explanation
 from rosterd.settings import ServiceSettings
-from tests.support.reports import at_work
+from testbed.reports import at_work
 
 SERVICES = (
     ServiceSettings(

@@ -10,8 +10,8 @@ from rosterd.api.node_use import CheckTiming, server_names, use_of
 from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.settings import PolicySettings
-from tests.support.members import record, table_of
-from tests.support.reports import NODES, RUNNING, SEEN, at_work
+from testbed.members import record, table_of
+from testbed.reports import NODES, RUNNING, SEEN, at_work
 
 UP = ServerStat("nodes", "web-1", "UP", 100, 0, "L7OK", "200")
 

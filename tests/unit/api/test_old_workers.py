@@ -10,8 +10,8 @@ from rosterd.api.schema import OldWorker as OldWorkerAnswer
 from rosterd.api.status import MAX_SESSIONS, old_workers_answer
 from rosterd.api.wording import details_of
 from rosterd.proxy.runtime_api.master import OldWorker
+from testbed.reports import OLD_WORKER
 from tests.page.scenes import quiet
-from tests.support.reports import OLD_WORKER
 
 
 def answer(worker: OldWorker) -> OldWorkerAnswer:

@@ -13,9 +13,9 @@ from rosterd.api import problems as troubles
 from rosterd.api.problems import REMEDIES, Trouble, health_of, remedy_for, troubles_of
 from rosterd.api.wording import Mood
 from rosterd.cli import app
+from testbed.markdown import Page
 from tests.page.scenes import quiet, service, troubled
 from tests.support.command_line import command_names
-from tools.markdown import Page
 
 TREE = Path(__file__).parents[3]
 GUIDE = Page(TREE / "docs" / "troubleshooting.md")

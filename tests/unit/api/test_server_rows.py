@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from rosterd.api.problems import troubles_of
+from testbed.reports import RUNNING, SEEN, at_work
 from tests.support.answers import status_answer
-from tests.support.reports import RUNNING, SEEN, at_work
 
 
 def test_health_of_a_new_server_is_unknown_before_its_first_check() -> None:

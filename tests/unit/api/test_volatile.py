@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from rosterd.api.schema import Members, Status, without_volatile
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
+from testbed.reports import TRAFFIC, at_work
 from tests.support.answers import members_answer, status_answer
-from tests.support.reports import TRAFFIC, at_work
 from tools.openapi import without_old_fields
 
 BUSIER = Reading(

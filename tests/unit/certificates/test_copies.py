@@ -8,7 +8,7 @@ from rosterd.certificates.changes import changes_of_copies, path_of
 from rosterd.certificates.keeper import read_copies, write_copies
 from rosterd.certificates.pem import read_certificate
 from rosterd.paths import CERTIFICATES, DEFAULT_CERTIFICATE
-from tests.support.authority import authority
+from testbed.authority import authority
 
 SITE = read_certificate(authority().issue("www.example.org").bundle)
 COPIES = {path_of("site.pem"): SITE, DEFAULT_CERTIFICATE: SITE}

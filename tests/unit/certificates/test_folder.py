@@ -14,7 +14,7 @@ from rosterd.certificates.keeper import write_copies
 from rosterd.certificates.pem import read_certificate
 from rosterd.errors import SettingsError
 from rosterd.settings import ProxySettings, Settings, TlsSettings
-from tests.support.authority import authority
+from testbed.authority import authority
 
 ROOT = authority()
 SITE = ROOT.issue_authority("Intermediate").issue("www.example.org")

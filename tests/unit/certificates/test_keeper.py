@@ -18,7 +18,7 @@ from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.settings import ProxySettings, Settings, TlsSettings
 from rosterd.system.files import place_beside
-from tests.support.authority import authority
+from testbed.authority import authority
 from tests.support.waiting import until
 
 

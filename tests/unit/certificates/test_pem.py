@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from rosterd.certificates.changes import BadCertificate
 from rosterd.certificates.pem import read_certificate, stand_in
-from tests.support.authority import authority
+from testbed.authority import authority
 
 ROOT = authority()
 INTERMEDIATE = ROOT.issue_authority("Intermediate")

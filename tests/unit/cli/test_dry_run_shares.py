@@ -12,7 +12,7 @@ from rosterd.cli.dry_run import with_shares
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer, Runtime, Server, SetWeight
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.settings import ServiceSettings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 WEB = Server("web", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY)
 UP = RunningServer("web", 1, WEB.address, 80, 100, AdminState.READY, up=True, checked=True)

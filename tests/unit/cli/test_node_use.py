@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rosterd.cli.nodes import AgentAccess, Cluster
+from rosterd.cli.cluster import AgentAccess, Cluster
 from rosterd.model.member import ServerUse
 from rosterd.serf.server_use_query import answer_of
 from rosterd_node.verdicts import Waiter, WaitError
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 IDLE = ServerUse(serves=False, sessions=0)
 

@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from rosterd.cli import nodes
-from rosterd.cli.nodes import AgentAccess
-from rosterd.cli.roll import Roll, carry_out
+from rosterd.cli.cluster import AgentAccess
+from rosterd.cli.cluster import Cluster as AgentCluster
+from rosterd.cli.rolling.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
 from rosterd.serf.server_use_query import answer_of
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 NODES = ("web1", "web2", "web3")
 
@@ -63,7 +63,7 @@ class Cluster:
     async def roll(self, command: Sequence[str], at_most: int = 1, command_s: float = 20) -> None:
         """Roll over all nodes."""
         steps = Roll(tuple(command), {"role": "backend"}, "", at_most, wait_s=20, command_s=command_s, watch_s=0)
-        await carry_out(steps, nodes.Cluster(AgentAccess(self.serf.rpc_address, None), lambda _: None), self.answers)
+        await carry_out(steps, AgentCluster(AgentAccess(self.serf.rpc_address, None), lambda _: None), self.answers)
 
     def _set(self, payload: bytes) -> bytes:
         state, name = payload.decode().split()

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from rosterd.cli import app
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 STATES = {"drain": "drain", "maint": "maint", "ready": ""}
 

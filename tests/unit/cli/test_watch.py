@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from rosterd.cli.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
+from rosterd.cli.rolling.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
 from rosterd.releases.comparison import Comparison
 from rosterd.releases.counters import Sample
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload

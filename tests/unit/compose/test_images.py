@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from compose import HOME
 from compose.containers.images import is_recent
-from compose.local.node import HOME
 
 LIST_MODULES = """
 import sys, compose.containers.images

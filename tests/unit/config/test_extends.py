@@ -15,9 +15,9 @@ from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service, variables
 from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, Settings
-from tests.support.balancer import TEMPLATE
+from testbed.balancer import TEMPLATE
+from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import EXTENDS, block, compile_template, extending
-from tests.support.shipped import SHIPPED_SOURCE
 
 SETTINGS = Settings()
 VARIABLES = variables("s", SETTINGS.proxy, SETTINGS.services, in_each_service(SETTINGS.services, SAMPLES))

@@ -14,7 +14,7 @@ from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.settings import ProxySettings, Settings
-from tests.support.shipped import SHIPPED_SOURCE
+from testbed.shipped import SHIPPED_SOURCE
 
 GOOD = "description rosterd:{{ structure }}\n"
 

@@ -3,8 +3,8 @@ import pytest
 from rosterd.config.harmful_edits import harm_of
 from rosterd.reconcile.catalog import declared_once
 from rosterd.settings import Settings
+from testbed.members import record, table_of
 from tests.simulation.manner import TEMPLATE
-from tests.support.members import record, table_of
 from tests.support.rendering import blueprint_of, compile_template
 
 ANY, WIKI = {"hosts": ["*"]}, {"hosts": ["wiki.test"]}

@@ -20,7 +20,7 @@ from rosterd.config.template_variables import variables
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.policy import PolicyInput
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 from tests.support.rendering import InProcessRenderer, outcome_of, rendering_processes
 
 MARK = "description rosterd:{{ structure }}\n"

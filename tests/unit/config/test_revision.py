@@ -11,8 +11,8 @@ from rosterd.config.rollout import Rollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
+from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import blueprint_of, compile_template
-from tests.support.shipped import SHIPPED_SOURCE
 
 
 def template(source: str) -> Template:

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.serf.balancer_query import QUERY
 from rosterd.serf.rpc import ask_balancers
-from tests.support.serf_fake import Body, FakeAgent, FakeMember
+from testbed.serf_fake import Body, FakeAgent, FakeMember
 
 WITHIN_S = 20.0
 

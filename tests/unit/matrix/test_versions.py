@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from compose.containers.apt_sources import Source
+from testbed.programs.packages import Archive, FetchFailedError, settings_of, sources_of
+from testbed.programs.versions import HAPROXY, SERF, DebianSuite, LockedWheel, haproxy_branch, serf_version
+from testbed.versions import UnexpectedVersion, require_haproxy, require_serf
 from tests.fixtures.haproxy import __file__ as fixtures
-from tests.support.versions import UnexpectedVersion, require_haproxy, require_serf
-from tools.matrix.packages import Archive, FetchFailedError, settings_of, sources_of
-from tools.matrix.versions import HAPROXY, SERF, DebianSuite, LockedWheel, haproxy_branch, serf_version
 
 TREE = Path(__file__).parents[3]
 ARCHIVE = Archive("http://mirror.example/debian", Path("/keys.gpg"))

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address
 
 from rosterd.members.table import EMPTY, UNKNOWN, balancers_of
 from rosterd.model import MemberRecord
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 OWN = IPv4Address("10.0.0.1")
 

@@ -25,7 +25,7 @@ from rosterd.model import MemberRecord
 from rosterd.model.layered import MAX_CHANGES
 from rosterd.policy import PolicyInput, ServersByBackend, decide
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import EVERY_NAME, record, table_of
+from testbed.members import EVERY_NAME, record, table_of
 
 LIMITS = PolicySettings(flap_limit=3, flap_half_life_s=10.0)
 SERVICES = (ServiceSettings(name="nodes"),)

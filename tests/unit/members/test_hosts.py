@@ -15,7 +15,7 @@ from rosterd.policy.inputs import Own
 from rosterd.serf.node_names import find, nodes_of
 from rosterd.serf.seeds import others
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 
 def agent(number: int, status: str = "alive", start: str = "a") -> MemberRecord:

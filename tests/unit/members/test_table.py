@@ -15,7 +15,7 @@ from rosterd.members.table import EMPTY, Table, advance, advance_some, differenc
 from rosterd.members.validation import TagRules, names_a_service
 from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
 from rosterd.settings import ServiceSettings
-from tests.support.members import EVERY_NAME, STATUSES, clusters, hostile_records, record, table_of
+from testbed.members import EVERY_NAME, STATUSES, clusters, hostile_records, record, table_of
 
 
 def step(

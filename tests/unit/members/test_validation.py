@@ -15,7 +15,7 @@ from rosterd.model import AdminState, Member, MemberRecord, Quarantined, Service
 from rosterd.reconcile.state import Membership
 from rosterd.serf.node_names import nodes_of
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import forms_of, hostile_records, hostile_text, record
+from testbed.members import forms_of, hostile_records, hostile_text, record
 
 SAFE_NAME = re.compile(r"\A[A-Za-z0-9][A-Za-z0-9._-]{0,127}\Z", re.ASCII)
 """A second definition of names that are one plain word for HAProxy, a shell and a terminal."""

@@ -12,7 +12,7 @@ from rosterd_node.hosts.inventory import Inventory, Run
 from rosterd_node.registrar import findings
 from rosterd_node.registrar.admission import listable_tags, objections
 from rosterd_node.registrar.containers import Container
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 
 def shop(*labels, **fields):

@@ -8,11 +8,11 @@ from rosterd.members.validation import parse_member
 from rosterd.model import AdminState, MemberRecord
 from rosterd_node.membership import Member
 from rosterd_node.registrar import findings
-from rosterd_node.registrar.__main__ import network_of
-from rosterd_node.registrar.agents import SetupError, read_keyring
 from rosterd_node.registrar.containers import Container, containers_in, exposed_ports, is_stop_signal
 from rosterd_node.registrar.labels import LabelError, tags_of
-from rosterd_node.registrar.members import by_mark, departed, has_outdated_health, states_of
+from rosterd_node.registrar.sidecars.agents import SetupError, read_keyring
+from rosterd_node.registrar.sidecars.main import network_of
+from rosterd_node.registrar.sidecars.members import by_mark, departed, has_outdated_health, states_of
 from rosterd_node.verdicts import Verdict
 
 OWN = {"node": "shop-app-1", "registrar": "me/1", "registrar.container": "id"}

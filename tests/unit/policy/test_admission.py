@@ -9,8 +9,8 @@ import pytest
 
 from rosterd.model import AdminState, MemberRecord
 from rosterd.policy import Category, Decision, Exclusion, PolicyInput, decide
+from testbed.members import record, table_of
 from tests.support.deciding import LIMITS, NODES, VIEW, names, server, web
-from tests.support.members import record, table_of
 
 
 class TestFlapping:

@@ -8,8 +8,8 @@ import pytest
 
 from rosterd.model import AdminState, Server
 from rosterd.settings import ServiceSettings
+from testbed.members import record
 from tests.support.deciding import LONGEST, NODES, Balancer, names, server, web
-from tests.support.members import record
 
 
 class TestAlive:

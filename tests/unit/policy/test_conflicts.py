@@ -13,8 +13,8 @@ from rosterd.model import AdminState, MemberRecord, Server
 from rosterd.policy import Exclusion, PolicyInput, decide
 from rosterd.policy.inputs import EndpointUse
 from rosterd.settings import ServiceSettings
+from testbed.members import forms_of, record, table_of
 from tests.support.deciding import LIMITS, NODES, VIEW, Balancer, names, web
-from tests.support.members import forms_of, record, table_of
 
 
 class TestConflicts:

@@ -17,8 +17,8 @@ from rosterd.model import Member, MemberRecord, Server, Status
 from rosterd.policy import LARGEST_ID, Category, Decision, PolicyInput, decide
 from rosterd.recording.frames import reasons_of
 from rosterd.settings import ServiceSettings
+from testbed.members import STATUSES, clusters, record
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NODES, served_by, web
-from tests.support.members import STATUSES, clusters, record
 
 OTHER = ServiceSettings(name="other", match={"role": "other"}, hosts=("other.example",), port=80)
 SERVICES = (NODES, OTHER)

@@ -11,8 +11,8 @@ from rosterd.members.table import inherit
 from rosterd.model import AdminState, Server
 from rosterd.policy import PolicyInput, decide
 from rosterd.settings import PolicySettings, ServiceSettings
+from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, NODES, Balancer, names, web
-from tests.support.members import record, table_of
 
 
 class TestGuard:

@@ -10,8 +10,8 @@ from rosterd.members.table import inherit
 from rosterd.model import AdminState, Server
 from rosterd.policy import Exclusion, Held, PolicyInput, decide, end_of
 from rosterd.settings import PolicySettings
+from testbed.members import record
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, NODES, Balancer, names, server, web
-from tests.support.members import record
 
 TIMES = PolicySettings(hold_s=60.0, max_hold_s=600.0, quarantine_hold_s=300.0)
 

@@ -7,8 +7,8 @@ from ipaddress import IPv4Address
 from rosterd.model import AdminState, Server
 from rosterd.policy import LARGEST_ID, PolicyInput, decide
 from rosterd.settings import ServiceSettings
+from testbed.members import record, table_of
 from tests.support.deciding import LIMITS, NODES, Balancer, server, web
-from tests.support.members import record, table_of
 
 WEB_1_ID = 1_915_346_998
 MANY = ServiceSettings(name="nodes", max_servers=3000)

@@ -17,8 +17,8 @@ from rosterd.policy.candidates import Ports
 from rosterd.policy.incremental import Past, decide_changes
 from rosterd.policy.inputs import EndpointHistory
 from rosterd.settings import PolicySettings, ServiceSettings
+from testbed.members import clusters, record
 from tests.support.deciding import LIMITS, NODES, served_by, web
-from tests.support.members import clusters, record
 from tests.support.seeds import seeds
 
 OTHER = ServiceSettings(name="other", match={"role": "other"}, hosts=("other.example",), port=80)

@@ -10,8 +10,8 @@ import pytest
 from rosterd.policy import Decision, PolicyInput, decide
 from rosterd.policy.inputs import EndpointUse
 from rosterd.settings import ServiceSettings
+from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, Balancer, names, web
-from tests.support.members import record, table_of
 
 THREE = ServiceSettings(name="nodes", max_servers=3)
 INTRUDERS = tuple(record(f"evil-{number}", f"10.9.{number >> 8}.{number & 255}") for number in range(500))

@@ -7,8 +7,8 @@ import pytest
 from rosterd.model import AdminState, MemberRecord
 from rosterd.policy import Decision, Held, PolicyInput, decide
 from rosterd.settings import ServiceSettings
+from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, LONGEST, NO_MINIMUM, VIEW, Balancer, names, web
-from tests.support.members import record, table_of
 
 
 def held(balancer: Balancer) -> dict[str, str]:

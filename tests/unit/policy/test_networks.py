@@ -10,8 +10,8 @@ from rosterd.model import MemberRecord
 from rosterd.policy import Category, Decision, Exclusion, Own, PolicyInput, decide
 from rosterd.policy.exclusions import OUTSIDE_NETWORKS, OWN_LISTENER
 from rosterd.settings import PolicySettings
+from testbed.members import forms_of, record, table_of
 from tests.support.deciding import LIMITS, NODES, Balancer, names, web
-from tests.support.members import forms_of, record, table_of
 
 OWN = IPv4Address("10.0.0.9")
 LOOPBACK = IPv4Address("127.0.0.1")

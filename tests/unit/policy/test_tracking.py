@@ -12,8 +12,8 @@ import pytest
 from rosterd.policy import Decision, Exclusion, PolicyInput, decide
 from rosterd.policy.exclusions import TRACKS_ABSENT
 from rosterd.settings import ServiceSettings
+from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, names, server, web
-from tests.support.members import record, table_of
 
 AGAIN = ServiceSettings(name="again")
 THIRD = ServiceSettings(name="third")

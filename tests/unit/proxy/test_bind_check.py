@@ -15,7 +15,7 @@ import pytest
 
 from rosterd.errors import ConfigRefused
 from rosterd.proxy.start_check import try_start
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 
 PROBE = """
 import encodings.ascii, encodings.idna, os, pathlib, sys  # later imports may not be readable without root

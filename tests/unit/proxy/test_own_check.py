@@ -14,7 +14,7 @@ from rosterd.model import AdminState, Server
 from rosterd.proxy.own_check import passes
 from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.settings.schema import effective_service
-from tests.support.authority import authority
+from testbed.authority import authority
 
 TCP = {"mode": "tcp", "bind": "127.0.0.1:1"}
 PING = {**TCP, "check": {"send": "PING\r\n", "expect": "+PONG"}}

@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from rosterd.proxy.process import continue_stopped, has_ended, listening_process
-from tests.support.frozen import freeze
+from testbed.frozen import freeze
 from tests.support.waiting import until
 
 LISTEN = """

@@ -13,8 +13,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.errors import ProxyBinaryError
+from testbed.members import record
 from tests.support.loop import SETTINGS, Loop, blueprint, loop_beside_haproxy
-from tests.support.members import record
 from tests.support.waiting import until
 
 MEMBERS = [record(f"web-{number}", f"10.0.0.{number}") for number in range(1, 100)]
@@ -85,7 +85,7 @@ async def test_changes_without_a_pause_are_in_the_file_after_the_maximum_delay(l
         late = known - len(names_on_disk(loop))
         assert late <= SETTINGS.reload.file_max_delay_s + 2, "a member joins each second"
         loop.now += 0.6
-        await loop.reconciler.deployer.wait_for_file()
+        await loop.reconciler.config_updater.wait_for_file()
     assert known > 80
 
 
@@ -110,10 +110,10 @@ async def test_reload_waits_for_the_end_of_an_update(loop: Loop) -> None:
     await turns(loop, 1)
     loop.now += SETTINGS.reload.debounce_s
     turn = asyncio.create_task(loop.reconciler.reconcile())
-    assert loop.reconciler.deployer.reloads == 1
+    assert loop.reconciler.config_updater.reloads == 1
     loop.check.gate.set()
     await turn
-    assert loop.reconciler.deployer.reloads == 2
+    assert loop.reconciler.config_updater.reloads == 2
     assert "frontend traffic" in loop.haproxy.config.read_text(encoding="utf-8")
 
 
@@ -130,7 +130,7 @@ async def test_reload_that_waits_for_old_workers_does_not_wait_for_an_update(loo
     await turns(loop, 4)
     assert loop.check.is_under_way
     assert loop.haproxy.weights() == {"web-1": 100, "web-2": 100, "web-3": 100}
-    assert loop.reconciler.deployer.reloads == 1
+    assert loop.reconciler.config_updater.reloads == 1
 
 
 async def test_stop_waits_for_an_update_and_writes_the_newest_text(loop: Loop) -> None:
@@ -148,7 +148,7 @@ async def test_cancelled_update_leaves_the_old_file_and_no_candidate(loop: Loop)
     before = {path.name for path in loop.directory.iterdir()}
     await begin_update(loop)
     assert {path.name for path in loop.directory.iterdir()} > before
-    await loop.reconciler.deployer.close()
+    await loop.reconciler.config_updater.close()
     assert {path.name for path in loop.directory.iterdir()} == before
     assert names_on_disk(loop) == ["web-1"]
 
@@ -158,11 +158,11 @@ async def test_failed_update_is_retried_after_the_back_off(loop: Loop) -> None:
     await begin_update(loop)
     loop.check.error = ProxyBinaryError("not installed")
     loop.check.gate.set()
-    await loop.reconciler.deployer.wait_for_file()
+    await loop.reconciler.config_updater.wait_for_file()
     await turns(loop, 1)
     assert loop.report().action_error == "not installed"
     assert loop.report().config_file_pending
-    assert loop.reconciler.deployer.due_at == pytest.approx(loop.now - 0.1 + SETTINGS.reload.backoff_first_s)
+    assert loop.reconciler.config_updater.due_at == pytest.approx(loop.now - 0.1 + SETTINGS.reload.backoff_first_s)
     loop.check.error = None
     await loop.turns(1, step_s=SETTINGS.reload.backoff_first_s)
     assert names_on_disk(loop) == ["web-1", "web-2"]

@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 import rosterd
 from rosterd.model import MemberRecord
 from rosterd.system.event_loop import MAX_AT_ONCE, LongSteps
+from testbed.members import clusters, record
 from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
-from tests.support.members import clusters, record
 from tests.support.rendering import InProcessRenderer
 
 T = TypeVar("T")

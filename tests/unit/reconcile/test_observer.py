@@ -8,8 +8,8 @@ import pytest
 
 from rosterd.model import AdminState, Wait
 from rosterd.reconcile.observer import ABSENT_POLL_S
+from testbed.members import record
 from tests.support.loop import SETTINGS, loop_beside_haproxy
-from tests.support.members import record
 
 INTERVAL_S = 5.0
 

@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 
 from rosterd.errors import ConfigRefused, SerfUnreachable
 from rosterd.model import AdminState, Reload, Runtime, Snapshot
+from testbed.members import record
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, Loop, blueprint, loop_beside_haproxy
-from tests.support.members import record
 
 DEPENDS_ON_SERVERS = "backend by_hand\n    fullconn {{ services[0].servers | length + 1 }}\n"
 FAILS_WITH_WEB_9 = "{% for server in services[0].servers if server.name == 'web-9' %}{{ absent }}{% endfor %}\n"
@@ -37,7 +37,7 @@ def served(loop: Loop) -> dict[str, int]:
 
 async def test_first_complete_state_is_reloaded_without_a_debounce(loop: Loop) -> None:
     await loop.turns(1)
-    assert loop.reconciler.deployer.reloads == 1
+    assert loop.reconciler.config_updater.reloads == 1
     await loop.turns(1)
     assert loop.report().complete
     assert "server web-1 10.0.0.1:3000" in loop.haproxy.config.read_text()
@@ -47,11 +47,11 @@ async def test_first_complete_state_is_reloaded_without_a_debounce(loop: Loop) -
 
 async def test_reload_is_recorded_with_its_reasons_and_the_time_of_the_file(loop: Loop) -> None:
     await loop.turns(1)
-    last = loop.reconciler.deployer.last_reload
+    last = loop.reconciler.config_updater.last_reload
     assert last is not None
     assert (last.at, last.error) == (loop.now, "")
     assert last.reasons[0].startswith("template or settings: unknown to ")
-    assert loop.reconciler.deployer.generation == loop.reconciler.decider.generation
+    assert loop.reconciler.config_updater.generation == loop.reconciler.decider.generation
 
 
 async def test_nothing_is_decided_before_the_agent_has_answered(tmp_path: Path) -> None:
@@ -68,12 +68,12 @@ async def test_join_adds_a_server_and_gives_it_weight_after_its_first_check(loop
     await loop.turns(1)
     assert isinstance(loop.report().planned.plan, Runtime)
     assert served(loop)["web-2"] == 0
-    assert loop.reconciler.deployer.is_write_pending
+    assert loop.reconciler.config_updater.is_write_pending
     async with asyncio.timeout(30.0):
         await loop.reconciler.wakeup.wait()  # the next step needs no further reason
     await loop.turns(2)
     assert served(loop)["web-2"] == 100
-    assert loop.reconciler.deployer.reloads == 1, "no reload but the first"
+    assert loop.reconciler.config_updater.reloads == 1, "no reload but the first"
 
 
 async def test_first_failed_check_is_noticed_before_the_server_goes_down(tmp_path: Path) -> None:
@@ -123,11 +123,11 @@ async def test_server_with_too_many_checks_needs_a_reload_with_a_longer_interval
         assert (changed["was_s"], changed["interval_s"], changed["servers"]) == (2.0, 4.0, 3)
         assert loop.report().check_interval_factors == {"nodes": 2}
         assert "fullconn 4\n" in loop.haproxy.config.read_text()
-        assert loop.reconciler.deployer.reloads == 2
+        assert loop.reconciler.config_updater.reloads == 2
         loop.members(*members[:2])
         await loop.turns(6, step_s=5.0)
         assert loop.report().check_interval_factors == {"nodes": 2}
-        assert loop.reconciler.deployer.reloads == 2
+        assert loop.reconciler.config_updater.reloads == 2
 
 
 async def test_restarted_daemon_keeps_the_check_intervals_of_the_file(tmp_path: Path) -> None:
@@ -144,7 +144,7 @@ async def test_restarted_daemon_keeps_the_check_intervals_of_the_file(tmp_path: 
         again.members(*members[:2])
         await again.turns(3)
         assert again.report().check_interval_factors == {"nodes": 2}
-        assert again.reconciler.deployer.reloads == 0
+        assert again.reconciler.config_updater.reloads == 0
 
 
 async def test_state_of_a_server_outside_the_services_is_not_manual(loop: Loop) -> None:
@@ -216,12 +216,12 @@ async def test_file_is_updated_once_changes_pause(loop: Loop) -> None:
     await loop.turns(3)
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(3)
-    assert loop.reconciler.deployer.is_write_pending
+    assert loop.reconciler.config_updater.is_write_pending
     assert loop.report().config_file_pending
     assert "web-2" not in loop.haproxy.config.read_text()
     await loop.turns(1, step_s=5.0)
     assert "web-2" in loop.haproxy.config.read_text()
-    assert not loop.reconciler.deployer.is_write_pending
+    assert not loop.reconciler.config_updater.is_write_pending
 
 
 async def test_refused_command_is_a_reason_to_reload(loop: Loop) -> None:
@@ -237,7 +237,7 @@ async def test_refused_command_is_a_reason_to_reload(loop: Loop) -> None:
     assert [reason.detail for reason in plan.reasons] == ["nodes/web-2: HAProxy refused: No such backend."]
     loop.haproxy.refuse("add server", "")
     await loop.turns(1, step_s=1.0)
-    assert loop.reconciler.deployer.reloads == 2
+    assert loop.reconciler.config_updater.reloads == 2
     assert "web-2" in loop.haproxy.config.read_text()
 
 
@@ -246,10 +246,10 @@ async def test_reload_for_an_edit_is_debounced(loop: Loop) -> None:
     edited = blueprint(SETTINGS, "# a comment\nfrontend traffic\n    mode http\n")
     loop.rollout.propose(edited)
     await loop.turns(1)
-    assert loop.reconciler.deployer.due_at == pytest.approx(loop.now + 1.0)
+    assert loop.reconciler.config_updater.due_at == pytest.approx(loop.now + 1.0)
     assert loop.reconciler.seconds_to_next_pass() <= 1.0
     await loop.turns(1, step_s=1.0)
-    assert loop.reconciler.deployer.reloads == 2
+    assert loop.reconciler.config_updater.reloads == 2
     assert loop.rollout.last_good == edited
 
 
@@ -276,7 +276,7 @@ async def test_new_member_is_served_by_the_proven_blueprint_while_a_candidate_wa
     loop.rollout.propose(blueprint(SETTINGS, "frontend traffic\n    mode http\n"))
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(3, step_s=0.1)
-    assert loop.reconciler.deployer.reloads == 1
+    assert loop.reconciler.config_updater.reloads == 1
     assert served(loop)["web-2"] == 100
 
 
@@ -358,13 +358,13 @@ async def test_candidate_that_fails_with_the_present_members_is_rejected(loop: L
 
 async def test_return_of_haproxy_ends_the_back_off(loop: Loop) -> None:
     await loop.turns(3)
-    loop.reconciler.deployer.on_bug()
+    loop.reconciler.config_updater.on_bug()
     await loop.haproxy.stop()
     await loop.turns(1)
     await loop.haproxy.start()
     await loop.turns(1, step_s=SETTINGS.reload.backoff_first_s / 2)
-    loop.reconciler.deployer.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
-    assert loop.reconciler.deployer.due_at == loop.now
+    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
+    assert loop.reconciler.config_updater.due_at == loop.now
 
 
 async def test_text_that_haproxy_does_not_run_is_not_kept_as_good(tmp_path: Path) -> None:
@@ -379,7 +379,7 @@ async def test_text_that_haproxy_does_not_run_is_not_kept_as_good(tmp_path: Path
             await loop.turns(3)
             await loop.turns(2, step_s=5.0)
         assert "text.not_applied" in [line["event"] for line in logs]
-        assert loop.reconciler.deployer.reloads == 1
+        assert loop.reconciler.config_updater.reloads == 1
         assert "fullconn 3" in loop.haproxy.config.read_text()
         assert loop.file.read_good() == good
 
@@ -388,11 +388,11 @@ async def test_unreadable_configuration_file_is_an_error_and_not_absent(loop: Lo
     """HAProxy may still run, and the file may be readable again in a moment."""
     await loop.turns(3)
     kept = loop.directory / f"{loop.haproxy.config.name}.good"
-    assert loop.reconciler.deployer.last_good_config() == loop.haproxy.config.read_text()
+    assert loop.reconciler.config_updater.last_good_config() == loop.haproxy.config.read_text()
     for path in (loop.haproxy.config, kept):
         path.unlink()
         path.mkdir()
-    sync = loop.reconciler.deployer
+    sync = loop.reconciler.config_updater
     assert sync.has_file
     assert (sync.config_on_disk(), sync.last_good_config()) == (None, None)
     assert str(loop.haproxy.config) in loop.report().action_error

@@ -15,9 +15,9 @@ from rosterd.config.last_good import GoodTemplate
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Reload, Runtime
 from rosterd.reconcile.state import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
+from testbed.members import record
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, TEMPLATE, Loop, blueprint, loop_beside_haproxy
-from tests.support.members import record
 
 BOTH = record("web-1"), record("web-2", "10.0.0.2")
 EDITED = blueprint(SETTINGS, "frontend traffic\n    mode http\n")
@@ -82,12 +82,12 @@ async def test_reload_without_effect_rejects_the_candidate_and_restores_the_last
     assert rejected["error"].startswith("HAProxy reloaded, but it still differs: nodes/web-1 at 10.0.0.1 port 3000")
     states = [loop.rollout.goes_back]
     loop.haproxy.leaves_out = frozenset()
-    before = loop.reconciler.deployer.reloads
+    before = loop.reconciler.config_updater.reloads
     await loop.turns(1)
     plan = loop.report().planned.plan
     assert isinstance(plan, Reload)
     assert [reason.detail for reason in plan.reasons] == ["back to the last good settings and template"]
-    assert loop.reconciler.deployer.reloads == before + 1
+    assert loop.reconciler.config_updater.reloads == before + 1
     assert [*states, loop.rollout.goes_back] == [True, False]
     assert "frontend traffic" not in loop.haproxy.config.read_text()
 
@@ -141,11 +141,11 @@ async def test_haproxy_is_not_reloaded_while_its_first_worker_starts(loop: Loop)
     await loop.turns(3, step_s=UNRESPONSIVE_AFTER_S)
     await loop.haproxy.start()
     loop.haproxy.runtime_socket.unlink()
-    reloads = loop.reconciler.deployer.reloads
+    reloads = loop.reconciler.config_updater.reloads
     await loop.turns(4, step_s=0.9 * GONE_AFTER_S / 4)
-    assert loop.reconciler.deployer.reloads == reloads
+    assert loop.reconciler.config_updater.reloads == reloads
     await loop.turns(2, step_s=GONE_AFTER_S)
-    assert loop.reconciler.deployer.reloads == reloads + 1
+    assert loop.reconciler.config_updater.reloads == reloads + 1
 
 
 async def test_worker_that_hangs_is_replaced(loop: Loop) -> None:
@@ -186,7 +186,7 @@ async def test_runtime_api_that_fails_twice_is_replaced_by_a_reload(loop: Loop) 
     ]
     assert loop.reconciler.updater.prefers_reload
     await loop.turns(3, step_s=1.0)
-    assert loop.reconciler.deployer.reloads == 2
+    assert loop.reconciler.config_updater.reloads == 2
     assert not loop.reconciler.updater.prefers_reload
 
 

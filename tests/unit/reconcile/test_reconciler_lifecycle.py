@@ -18,8 +18,8 @@ from rosterd.reconcile.reconciler import BEGIN_WITHIN_S, LOG_WITHIN_S
 from rosterd.reconcile.state import STARTS_WITHIN_S
 from rosterd.settings import PolicySettings
 from rosterd.system.sd_notify import Notifier
+from testbed.members import record
 from tests.support.loop import SETTINGS, TEMPLATE, Loop, blueprint, loop_beside_haproxy
-from tests.support.members import record
 from tests.support.waiting import until
 
 WITHIN_S = 60.0
@@ -60,7 +60,7 @@ async def test_loop_runs_until_it_is_stopped_and_then_writes_the_file(loop: Loop
     await until(lambda: loop.report().complete)
     version = loop.reconciler.version
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
-    await until(lambda: loop.reconciler.deployer.is_write_pending)
+    await until(lambda: loop.reconciler.config_updater.is_write_pending)
     assert "web-2" not in loop.haproxy.config.read_text()
     stop.set()
     async with asyncio.timeout(WITHIN_S):
@@ -80,8 +80,8 @@ async def test_bug_in_a_turn_does_not_end_the_loop(loop: Loop) -> None:
         running = asyncio.create_task(loop.reconciler.run(stop))
         await until(lambda: "reconcile.failed" in [line["event"] for line in logs])
     assert loop.reconciler.haproxy.running is None
-    loop.reconciler.deployer.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
-    assert loop.reconciler.deployer.due_at > loop.now
+    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
+    assert loop.reconciler.config_updater.due_at > loop.now
     stop.set()
     async with asyncio.timeout(WITHIN_S):
         await running
@@ -329,5 +329,5 @@ async def test_next_turn_is_due_at_the_earliest_deadline(loop: Loop) -> None:
     loop.rollout.propose(blueprint(SETTINGS, "# edited\n"))
     loop.rollout.shelve(loop.rollout.newest, loop.now + 3.0, "reload failed")
     assert loop.reconciler.seconds_to_next_pass() == pytest.approx(3.0)
-    loop.reconciler.deployer.request_reload(loop.reconciler.decider.outcome.desired)  # type: ignore[union-attr]
+    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired)  # type: ignore[union-attr]
     assert loop.reconciler.seconds_to_next_pass() == pytest.approx(1.0)

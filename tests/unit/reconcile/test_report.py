@@ -33,9 +33,9 @@ from rosterd.model import (
 )
 from rosterd.model.fingerprint import of_desired, of_running
 from rosterd.reconcile.planning.planner import Planned
+from testbed.members import EVERY_NAME, hostile_text, record, table_of
+from testbed.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work
 from tests.support.answers import members_answer, status_answer
-from tests.support.members import EVERY_NAME, hostile_text, record, table_of
-from tests.support.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work
 
 WANTED = of_desired(DESIRED, 0, None).servers_digest
 RUNS = of_running(RUNNING, 0, None).servers_digest

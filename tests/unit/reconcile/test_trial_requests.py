@@ -11,7 +11,7 @@ from rosterd.releases.deploy_query import tried_in, try_payload
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.switch import Side, Switch
 from rosterd.settings import ServiceSettings
-from tests.support.web_server import WebServer
+from testbed.web_server import WebServer
 
 
 @pytest.fixture

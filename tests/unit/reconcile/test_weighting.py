@@ -21,9 +21,9 @@ from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.reconcile.weighting import Weighting
 from rosterd.releases.ejection import Ejection, Outliers
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
+from testbed.members import table_of
 from tests.support.deciding import web
 from tests.support.loop import no_round_trips
-from tests.support.members import table_of
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
 
 VIEW = PolicyInput(served={}, answering={}, health_score=0)

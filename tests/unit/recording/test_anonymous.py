@@ -17,8 +17,8 @@ from rosterd.recording.frames import Frame, FrameEncoder, TimedDecision, advance
 from rosterd.recording.recorder import text_of
 from rosterd.recording.replay import replayed
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
+from testbed.members import record
 from tests.support.loop import SETTINGS, loop_beside_haproxy
-from tests.support.members import record
 from tests.support.settings_files import all_keys
 
 KEY = b"key"

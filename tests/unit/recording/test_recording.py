@@ -27,8 +27,8 @@ from rosterd.recording.recorder import (
 )
 from rosterd.recording.replay import replayed
 from rosterd.settings import ServiceSettings
+from testbed.members import record
 from tests.support.loop import SETTINGS, Loop, loop_beside_haproxy
-from tests.support.members import record
 from tests.support.waiting import until
 
 NODES = ServiceSettings(name="nodes", prefer="zone", spill_priority=("paris",), tags={"zone": "[a-z]+"})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf, nan
 
 from rosterd.serf.rpc import round_trips
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 
 async def test_coordinate_without_a_valid_distance_is_left_out() -> None:

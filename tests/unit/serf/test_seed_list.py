@@ -8,7 +8,8 @@ from ipaddress import IPv4Address, IPv6Address
 import pytest
 
 from rosterd.model import MemberRecord, Snapshot
-from rosterd.serf.seeds import Seed, endpoint_of, missing, others, parse_seed
+from rosterd.model.seed import Seed, parse_seed
+from rosterd.serf.seeds import endpoint_of, missing, others
 
 ONE = (IPv4Address("10.0.0.1"), 7946)
 TWO = (IPv4Address("10.0.0.2"), 7946)

@@ -5,7 +5,7 @@ from dataclasses import asdict
 
 import pytest
 
-from rosterd.cli.nodes import ANSWER_WITHIN_S
+from rosterd.cli.cluster import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidPayload, rest_s
 from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of

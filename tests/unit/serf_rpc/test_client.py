@@ -10,7 +10,7 @@ import pytest
 from serf_rpc import AgentUnreachable, Deadlines, Event, OutOfStep, Records, RecordsLost, UserEvent, connect
 from serf_rpc.client import host_and_port
 from serf_rpc.connection import MAX_UNREAD
-from tests.support.serf_fake import FakeAgent, FakeMember
+from testbed.serf_fake import FakeAgent, FakeMember
 
 LONG_DEADLINES = Deadlines(reply_s=60.0, join_s=60.0)
 

@@ -12,7 +12,7 @@ from rosterd.services.permits import Permits
 from rosterd.services.routes import Router
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 from tests.support.seeds import seeds
 
 APPS = {"hosts": ["*.apps.test"]}

@@ -16,7 +16,7 @@ from rosterd.services.removals import removed_services
 from rosterd.services.routes import Route
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 PERMITS = Permits(Settings(declared=[{"hosts": ["*"]}]).declared, ())
 OFFICE = "10.0.0.0/8"

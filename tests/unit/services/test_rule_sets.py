@@ -10,9 +10,9 @@ from rosterd.services.routes import Route
 from rosterd.services.rule_digests import digest_of_service
 from rosterd.services.rule_sets import Rulebook, RuleProblem, RuleSet
 from rosterd.settings import ServiceSettings, Settings
+from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import EXTENDS, WHOLE_TEMPLATE, blueprint_of, compile_template
 from tests.support.rules import BCRYPT
-from tests.support.shipped import SHIPPED_SOURCE
 
 LOGIN = {"service": "auth", "path": "/verify"}
 SETS = {

@@ -6,8 +6,8 @@ from rosterd.errors import TemplateError
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.services.rules import rule_set
 from rosterd.settings import ServiceSettings, Settings
+from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import EXTENDS, WHOLE_TEMPLATE, blueprint_of, compile_template, desired_of
-from tests.support.shipped import SHIPPED_SOURCE
 
 TCP = {"mode": "tcp", "bind": ":6000"}
 CANARY = {"canary_of": "main", "canary_percent": 5}

@@ -13,8 +13,8 @@ from rosterd.services.declarers import Declarers
 from rosterd.services.keys import Duty, tag_keys, template_keys, word_of
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings, Settings
+from testbed.members import record, table_of
 from tests.simulation.manner import TEMPLATE
-from tests.support.members import record, table_of
 from tests.support.rendering import blueprint_of, compile_template
 
 APPS = {"hosts": ["*.apps.test"]}

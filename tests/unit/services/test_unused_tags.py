@@ -5,7 +5,7 @@ import pytest
 from rosterd.services.routes import Route
 from rosterd.services.unused_tags import TagCheck, warnings_by_tag
 from rosterd.settings import Settings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 OFFICE = "10.0.0.0/8"
 

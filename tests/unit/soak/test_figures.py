@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from compose.waiting import WaitedInVainError
+from demo.waiting import WaitedInVainError
 from rosterd.config.revision import JOINT
 from rosterd.model import AdminState, Running, RunningServer
 from tools.bench.samples import Outcome, number_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from tests.support.loopback import free_address, free_port
+from testbed.loopback import free_address, free_port
 
 
 def test_port_is_not_handed_out_again_before_its_server_listens() -> None:

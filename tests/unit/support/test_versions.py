@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.versions import serf_in_path
+from testbed.versions import serf_in_path
 
 SERF = "#!/bin/sh\necho 0.8.2-dev\n"
 DPKG_QUERY = """#!/bin/sh

@@ -4,7 +4,7 @@ import json
 import logging
 import sys
 
-from compose.logs.lines import parse_line
+from demo.logs.lines import parse_line
 from webapp.logs import JsonLines
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.weights.zones import MAX_NODES, Distances, Priorities, distances_after, nodes_to_ask
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 MS = 0.001
 

@@ -16,8 +16,8 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, Self
 
-from tests.support.loopback import free_address
-from tests.support.serf_agent import AgentFailed, SerfAgent
+from testbed.loopback import free_address
+from testbed.serf_agent import AgentFailed, SerfAgent
 from tools.bench.watcher import Row, Table, Watcher
 
 if TYPE_CHECKING:

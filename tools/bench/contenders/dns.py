@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from tests.support.haproxy_process import BINARY, HAProxyProcess
-from tests.support.loopback import is_free
+from testbed.haproxy_process import BINARY, HAProxyProcess
+from testbed.loopback import is_free
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import end, found, replace
 from tools.bench.contenders.driven import Driven

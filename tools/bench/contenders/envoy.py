@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
-from tests.support.loopback import is_free
+from testbed.loopback import is_free
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import end, found, replace
 from tools.bench.contenders.driven import DrivenByFile

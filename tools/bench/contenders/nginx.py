@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from tests.support.loopback import is_free
+from testbed.loopback import is_free
 from tools.bench.accounting import children_of
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import end, found, replace

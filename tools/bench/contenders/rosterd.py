@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, ClassVar
 
 from typing_extensions import override
 
-from tests.support.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
-from tests.support.haproxy_process import HAProxyProcess
+from testbed.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
+from testbed.haproxy_process import HAProxyProcess
 from tools.bench.accounting import cpu_s
 from tools.bench.contenders.contender import Contender, end, replace
 from tools.bench.contenders.shipped import master_reloads, settings_text, worker_pid

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from rosterd.paths import HOST_MAP_SUFFIX
 from rosterd.proxy.config_text.host_map import map_of
-from tests.support.balancer import ADMIN_PORT, HAPROXY_HOME, STATS_PORT, TEMPLATE
-from tests.support.loopback import RPC_PORT
+from testbed.balancer import ADMIN_PORT, HAPROXY_HOME, STATS_PORT, TEMPLATE
+from testbed.loopback import RPC_PORT
 from tools.bench.children import WEB_PORT
 from tools.bench.waiting import FINE_S, until
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from tests.support.haproxy_process import HAProxyProcess
+    from testbed.haproxy_process import HAProxyProcess
 
 _RENDER_S = 20.0
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from tests.support.haproxy_process import HAProxyProcess
+from testbed.haproxy_process import HAProxyProcess
 from tools.bench.contenders.contender import Contender
 from tools.bench.contenders.shipped import master_reloads, rendered, worker_pid
 

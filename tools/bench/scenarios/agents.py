@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.support.haproxy_process import HAProxyProcess
+from testbed.haproxy_process import HAProxyProcess
 from tools.bench.accounting import cpu_s
 from tools.bench.contenders.rosterd import DaemonProcess
 from tools.bench.figures import Figures, cpu_ms_per_event, spread

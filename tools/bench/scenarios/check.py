@@ -6,7 +6,7 @@ import os
 import subprocess
 from functools import partial
 
-from tests.support.balancer import PROGRAM
+from testbed.balancer import PROGRAM
 from tools.bench.figures import median, rounded
 from tools.bench.played_cluster import played_cluster
 from tools.bench.scenarios.scenario import Bench, Results, Scenario

@@ -10,7 +10,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.e2e.quick_start import failed
+from testbed.containers.quick_start import failed
 from tools.bench.docker_host import CAREFUL_TRAEFIK, FIRST_APP, QUICK_START, DockerHost, Setup, docker_host
 from tools.bench.figures import Figures, rounded
 from tools.bench.scenarios.scenario import Bench, Results, Scenario

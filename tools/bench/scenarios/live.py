@@ -17,7 +17,7 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 from tools.bench.children import WEB_PORT, Traffic, WebFarm, wait_for_answers
 from tools.bench.contenders.envoy import Envoy
 from tools.bench.contenders.rosterd import Rosterd, RosterdReload

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.support.slow_process import slowed
+from testbed.slow_process import slowed
 from tools.bench.accounting import cpu_s
 from tools.bench.at_rest import commands, idle, restart
 from tools.bench.bursts import beside_bursts, burst, half_fail

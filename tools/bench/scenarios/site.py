@@ -11,7 +11,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.support.loopback import free_address
+from testbed.loopback import free_address
 from tools.bench import peers, programs
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.contenders.envoy import Envoy

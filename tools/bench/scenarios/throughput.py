@@ -24,10 +24,10 @@ from typing import TYPE_CHECKING
 
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from tests.support.authority import authority
-from tests.support.haproxy_process import BINARY
-from tests.support.loopback import free_address
-from tests.support.versions import first_line
+from testbed.authority import authority
+from testbed.haproxy_process import BINARY
+from testbed.loopback import free_address
+from testbed.versions import first_line
 from tools.bench import peers, programs
 from tools.bench.accounting import cpu_s
 from tools.bench.children import WEB_PORT

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, ClassVar
 
-from compose.waiting import WaitedInVainError
+from demo.waiting import WaitedInVainError
 from tools.soak.ledger import Excuse, Span
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack, suppress
 from signal import SIGCONT, SIGSTOP
 from typing import ClassVar
 
-from compose.waiting import WaitedInVainError
-from tests.support.serf_fake import FakeAgent, FakeMember, with_empty_maps
+from demo.waiting import WaitedInVainError
+from testbed.serf_fake import FakeAgent, FakeMember, with_empty_maps
 from tools.soak.census import SUPERVISOR
 from tools.soak.faults.fault import Fault
 from tools.soak.faults.template import Edited

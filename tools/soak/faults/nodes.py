@@ -6,7 +6,7 @@ import asyncio
 from signal import SIGCONT, SIGINT, SIGKILL, SIGSTOP
 from typing import TYPE_CHECKING, ClassVar
 
-from tests.support.serf_agent import SerfAgent
+from testbed.serf_agent import SerfAgent
 from tools.soak.census import AGENT, APP, WORKER
 from tools.soak.faults.fault import Fault, Replaced
 from tools.soak.health import SERVICE, USUAL_WEIGHT

@@ -14,9 +14,9 @@ from rosterd.model import AdminState, Member, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy.hold import OVERDUE
 from rosterd.reconcile.report import Report
+from testbed.loopback import free_port
+from testbed.reports import RUNNING, SEEN, at_work
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.reports import RUNNING, SEEN, at_work
 
 PATHS = ["/v1/status", "/v1/members"]
 

@@ -18,9 +18,9 @@ from rosterd.admin.http.contract import STREAM
 from rosterd.admin.http.listener import EXHAUSTED_S, ConnectionLimits
 from rosterd.admin.server import serving
 from rosterd.telemetry.events import EventBuffer
+from testbed.loopback import free_port
+from testbed.reports import EARLY
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.reports import EARLY
 from tests.support.waiting import until
 
 SMALL = ConnectionLimits(max_connections=3, head_s=0.2, idle_s=0.2, read_check_interval_s=0.1, stop_s=0.1)

@@ -9,9 +9,9 @@ import pytest
 
 from rosterd.admin.http.responses import authority_of, is_allowed
 from rosterd.admin.server import Access, serving
+from testbed.loopback import free_port
+from testbed.reports import EARLY
 from tests.support.insight import insight
-from tests.support.loopback import free_port
-from tests.support.reports import EARLY
 
 NAMES = frozenset({"balancer", "b1.example.org"})
 

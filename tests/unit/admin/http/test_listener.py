@@ -13,8 +13,8 @@ import pytest
 from rosterd.admin.http.listener import listening
 from rosterd.admin.server import Access, serving
 from rosterd.errors import AdminAddressTaken
+from testbed.reports import EARLY
 from tests.support.insight import insight
-from tests.support.reports import EARLY
 
 
 def mode(path: Path) -> int:

@@ -18,7 +18,7 @@ from rosterd.certificates.acme.store import Store
 from rosterd.certificates.pem import read_certificate
 from rosterd.errors import AcmeError, SettingsError
 from rosterd.settings.acme import AcmeSettings
-from tests.support.authority import authority
+from testbed.authority import authority
 
 NAME = "www.example.org"
 

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.policy import PolicyInput
 from rosterd.settings import Settings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 from tests.support.rendering import blueprint_of, compile_template, outcome_of
 
 TEMPLATE = """\

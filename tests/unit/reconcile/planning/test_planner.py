@@ -31,8 +31,8 @@ from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.state import Membership
 from rosterd.settings import ProxySettings, Settings
+from testbed.members import table_of
 from tests.support.deciding import web
-from tests.support.members import table_of
 from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
 
 VIEW = PolicyInput(served={}, answering={}, health_score=0)

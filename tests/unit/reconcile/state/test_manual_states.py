@@ -16,7 +16,7 @@ from rosterd.reconcile.planning.diff import state_in_haproxy
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import HAProxyState, Membership
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import record, table_of
+from testbed.members import record, table_of
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 WEB = ("nodes", "web-1")

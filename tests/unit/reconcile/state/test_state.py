@@ -18,7 +18,7 @@ from rosterd.model import (
 )
 from rosterd.reconcile.state import MAX_ANSWERED, AgentState, HAProxyState, ManualStates, Membership, Reachability
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import EVERY_NAME, record
+from testbed.members import EVERY_NAME, record
 from tests.support.server_lines import running_with, server_line
 
 LIMITS = PolicySettings()

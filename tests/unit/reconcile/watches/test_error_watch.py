@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases.counters import Sample
-from tests.support.reports import NODES
+from testbed.reports import NODES
 
 
 def test_errors_of_a_service_that_is_out_are_forgotten() -> None:

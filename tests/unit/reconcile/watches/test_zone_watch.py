@@ -10,7 +10,7 @@ from rosterd.model import Snapshot
 from rosterd.reconcile.state import AgentState, Membership
 from rosterd.reconcile.watches.zone_watch import SETTLES_WITHIN_S, ZoneWatch
 from rosterd.settings import PolicySettings, ServiceSettings
-from tests.support.members import EVERY_NAME, record
+from testbed.members import EVERY_NAME, record
 
 NODES = ServiceSettings(name="nodes", prefer="zone")
 MEMBERS = (

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from tests.support.haproxy_process import BINARY, HAProxyProcess
+from testbed.haproxy_process import BINARY, HAProxyProcess
 from tools.bench.accounting import usage
 from tools.bench.contenders.contender import Contender, replace
 from tools.bench.contenders.shipped import rendered, worker_pid

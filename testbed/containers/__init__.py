@@ -1,0 +1,1 @@
+"""Docker hosts in network namespaces (`lab`), and the applications that run on them."""

@@ -1,0 +1,142 @@
+"""Several Docker hosts on one network of the test's own, and a stranger on that network.
+
+    with open_lab() as lab:
+        edge = lab.add("edge", ["rosterd-balancer", "rosterd-registrar"])
+        web = lab.add("web", ["rosterd-registrar", "my-app"], newest=True)
+        web.run("docker compose up -d")
+        with lab.stranger.traffic(edge.address) as responses:
+            web.kill()
+        assert not failed(responses)
+
+The network leads nowhere else. The hosts share the machine's kernel, and its files outside /run, /etc/docker and
+/var/lib/rosterctl.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from testbed.containers.hosts import Host, run
+from testbed.containers.linked_images import link_images
+from testbed.containers.programs import newest_client, newest_engine
+from testbed.containers.quick_start import MAX_TRAFFIC_S, Response, request
+from testbed.island import SharedNetwork
+
+RATE = 20
+REQUEST_TIMEOUT_S = 40.0
+
+needs_lab = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("dockerd"), reason="needs root and dockerd")
+
+
+class Stranger:
+    """A machine on the network that is no member of the cluster: the sites' client, and the hosts' router."""
+
+    def __init__(self, network: SharedNetwork) -> None:
+        self.address = network.address
+        self.inside = ("nsenter", f"--net=/run/netns/{network.name}")  # goes before a command
+        self._network = network
+
+    def run(self, script: str) -> str:
+        """Run a shell script that must succeed, and return its output."""
+        return run(*self.inside, "sh", "-ec", script)
+
+    def get(self, address: str, url: str = "shop/", port: int = 80, timeout_s: float = 5.0) -> Response:
+        """Send one request to an address. `url` has the host name and the path."""
+        with self._thread() as thread:
+            return thread.submit(asyncio.run, request(port, "GET", timeout_s, address, url)).result()
+
+    @contextmanager
+    def traffic(
+        self, address: str, url: str = "shop/", rate: int = RATE, methods: Sequence[str] = ("GET",)
+    ) -> Iterator[list[Response]]:
+        """Send `rate` requests a second to port 80, with the methods in turn. The list grows as they end."""
+        responses: list[Response] = []
+        stop = threading.Event()
+
+        async def send_one(method: str) -> None:
+            responses.append(await request(80, method, REQUEST_TIMEOUT_S, address, url))
+
+        async def send_all() -> None:
+            began_at = time.monotonic()
+            async with asyncio.TaskGroup() as tasks:
+                for number in range(rate * MAX_TRAFFIC_S):
+                    await asyncio.sleep(began_at + number / rate - time.monotonic())
+                    tasks.create_task(send_one(methods[number % len(methods)]))
+                    if stop.is_set():
+                        break
+
+        with self._thread() as thread:
+            sender = thread.submit(asyncio.run, send_all())
+            try:
+                yield responses
+            finally:
+                stop.set()
+            sender.result()
+
+    def _thread(self) -> ThreadPoolExecutor:
+        return ThreadPoolExecutor(1, initializer=self._network.enter)
+
+
+class Lab:
+    """The network and its hosts."""
+
+    def __init__(self, folder: Path, network: SharedNetwork, cleanup: ExitStack) -> None:
+        self.stranger = Stranger(network)
+        self._folder, self._network, self._cleanup = folder, network, cleanup
+
+    def add(
+        self,
+        name: str,
+        images: Iterable[str] | Mapping[str, str] = (),
+        *,
+        newest: bool = False,
+        containerd_store: bool = False,
+    ) -> Host:
+        """Boot a host that has these images of the machine's engine. A mapping gives them new names: {new: old}.
+
+        It has the machine's Docker, or with `newest` the engine of Debian testing and the client 29.
+        `containerd_store` implies `newest`, and keeps images as a new Docker 29 does. Each then takes seconds to load.
+        """
+        names = dict(images) if isinstance(images, Mapping) else {image: image for image in images}
+        programs = (newest_client(), newest_engine()) if newest or containerd_store else ()
+        host = Host(self._folder / name, self._network, programs, containerd_store=containerd_store)
+        self._cleanup.callback(shutil.rmtree, host.folder)
+        self._cleanup.callback(host.remove)
+        has_images = not names
+        if names and not containerd_store:
+            has_images = link_images(names, host.folder / "data")
+        host.boot()
+        if not has_images:
+            host.load(*names.values())
+            for new, old in names.items():
+                host.docker("tag", old, new)
+        return host
+
+    @contextmanager
+    def temporary_hosts(self) -> Iterator[None]:
+        """Remove the hosts that are added meanwhile, so that their names are free again."""
+        outer = self._cleanup
+        try:
+            with ExitStack() as self._cleanup:
+                yield
+        finally:
+            self._cleanup = outer
+
+
+@contextmanager
+def open_lab() -> Iterator[Lab]:
+    """Make a network without hosts. All is removed at the end."""
+    with ExitStack() as cleanup:
+        folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))  # short enough for the paths of sockets
+        yield Lab(folder, cleanup.enter_context(SharedNetwork()), cleanup)

@@ -1,0 +1,67 @@
+"""Other versions of Docker's programs than the machine's. Each is downloaded once, into `.programs/`."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from compose.containers.apt_sources import KEYRINGS, read_sources
+from testbed.programs import conda
+from testbed.programs.fetch import FOLDER
+from testbed.programs.packages import Archive, download, unpack
+from testbed.programs.versions import DebianSuite
+
+_ENGINE = (
+    "usr/sbin/dockerd",
+    "usr/sbin/docker-proxy",
+    "usr/bin/docker-init",
+    "usr/bin/containerd",
+    "usr/bin/containerd-shim-runc-v2",
+)
+"""Not runc, which needs a newer C library than Debian 12 has."""
+
+
+def newest_engine() -> Path:
+    """Return a directory with the Docker engine of Debian testing."""
+    return _from_debian("docker-testing", "docker.io", "testing", _ENGINE)
+
+
+def newest_client() -> Path:
+    """Return a directory with the command `docker` of conda-forge."""
+    with one_worker_at_a_time():
+        return conda.install("docker-cli", "29", "docker").parent
+
+
+def compose_of_debian_13() -> Path:
+    """Return the path of that program."""
+    files = ["usr/libexec/docker/cli-plugins/docker-compose"]
+    return _from_debian("compose-trixie", "docker-compose", "trixie", files) / "docker-compose"
+
+
+@contextmanager
+def one_worker_at_a_time() -> Iterator[None]:
+    """Keep pytest's workers from downloading or building the same thing at once."""
+    with Path(__file__).open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _from_debian(name: str, package: str, suite: str, files: Sequence[str]) -> Path:
+    final = FOLDER / name
+    FOLDER.mkdir(exist_ok=True)
+    with one_worker_at_a_time(), tempfile.TemporaryDirectory(prefix=f".{name}-", dir=FOLDER) as folder:
+        if final.exists():
+            return final
+        work = Path(folder)
+        debs = download(package, DebianSuite(suite), Archive.choose(os.environ, read_sources(), KEYRINGS), work)
+        unpack([deb for deb in debs if deb.name.startswith(("docker", "containerd", "tini"))], work / "root")
+        (work / "made").mkdir()
+        for file in files:
+            shutil.copy(work / "root" / file, work / "made")
+        (work / "made").rename(final)
+    return final
