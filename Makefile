@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
 suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser
-.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint mutants bench logs lock dist deb release machine-debs clean
+.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -23,7 +23,7 @@ $(suites):
 	@compose/setup $(level)
 	@.venv/bin/python -m pytest $(if $(paths),-o testpaths='$(paths)') $(options) $(T)
 
-usual := demo test unit lint images deb clean help-all
+usual := demo test unit lint docs images deb clean help-all
 # Lists the targets whose names match a pattern, each with the text after its `##`.
 list = @awk -F ':.*\#\# ' '/^($(1)):.*\#\# / {printf "  make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
@@ -119,7 +119,7 @@ browser: paths = tests/page
 browser: options = $(B)
 
 test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
-	@$(MAKE) --jobs=1 --keep-going lint $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
+	@$(MAKE) --jobs=1 --keep-going lint docs $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
 
 lint: ## Check style, format, the order of imports, and the types of the source
 	@compose/setup test
@@ -127,6 +127,16 @@ lint: ## Check style, format, the order of imports, and the types of the source
 	@.venv/bin/ruff format --check $(PYTHON_SOURCES)
 	@.venv/bin/lint-imports --no-cache --no-logo
 	@.venv/bin/mypy $(SOURCE) testbed/programs testbed/markdown.py
+
+docs: build/mkdocs/ready ## Build the manual as a site with search, into build/site; a broken link fails it
+	@build/mkdocs/bin/python -m mkdocs build
+
+# An environment of its own, so that the tests neither wait for these packages nor see them.
+build/mkdocs/ready: requirements/docs.lock
+	@compose/setup demo
+	@.venv/bin/python -m venv --clear $(@D)
+	@$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: --no-deps --requirement $<
+	@touch $@
 
 mutants: ## List small changes of the pure modules that no unit test notices (MODULES="policy reconcile.planning.diff", SAMPLE, SEED, MINUTES)
 	@compose/setup mutants

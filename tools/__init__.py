@@ -11,4 +11,5 @@
 - `python -m tools.fresh`           runs the README's commands on a fresh system, for `make fresh`
 
 `openapi` and `man_page` are parts of the first, `mutant_run` and `mutant_report` of the mutants.
+`site_files` is a hook of MkDocs, for `make docs`.
 """

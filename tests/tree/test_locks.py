@@ -55,6 +55,7 @@ def direct() -> list[tuple[str, Requirement]]:
         ("dev",): extras["dev"],
         ("apps",): extras["apps"],
         ("bench",): extras["bench"],
+        ("docs",): extras["docs"],
         ("mutants",): extras["mutants"],
         ("build",): "\n".join(build),
     }
