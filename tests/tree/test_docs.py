@@ -24,6 +24,7 @@ from testbed.markdown import Page, spans
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
 from tests.support.logged_events import Logged, logged_events
+from tests.support.mentions import SHIPPED, Mention, mentions, pointers
 from tools.generated_docs import documents
 
 TREE = Path(__file__).resolve().parents[2]
@@ -69,7 +70,7 @@ def test_groff_and_mandoc_accept_the_manual_page_without_a_warning(reader: tuple
 
 
 def test_settings_page_has_a_meaning_for_each_key() -> None:
-    rows = list(docs("settings.md").rows("key"))
+    rows = list(docs("reference/settings.md").rows("key"))
     assert rows
     assert not [row["key"] for row in rows if not row["meaning"]]
 
@@ -79,7 +80,9 @@ def test_settings_page_has_a_meaning_for_each_key() -> None:
 
 def test_exit_codes_are_complete() -> None:
     """The page lists each kind of error with its code, and no others."""
-    documented = {int(row["code"]): frozenset(spans(row["kinds"])) for row in docs("exit-codes.md").rows("code")}
+    documented = {
+        int(row["code"]): frozenset(spans(row["kinds"])) for row in docs("reference/exit-codes.md").rows("code")
+    }
     kinds: dict[int, set[str]] = {0: set(), ANSWER_IS_NO: set(), WRONG_USAGE: set()}
     for value in vars(errors).values():
         if isinstance(value, type) and issubclass(value, RosterdError):
@@ -116,7 +119,7 @@ def test_log_events_are_complete() -> None:
     logged = {event.name: (event.level, event.fields) for event in found if event.name is not None}
     listed = {
         spans(row["event"])[0]: (row["level"], frozenset(spans(row["fields"])))
-        for row in docs("log-events.md").rows("event")
+        for row in docs("reference/log-events.md").rows("event")
     }
     assert listed == logged
 
@@ -129,14 +132,14 @@ def renamed(page: Page, kind: str) -> dict[str, str]:
 
 
 def test_upgrade_page_lists_the_old_names() -> None:
-    page = docs("upgrade.md")
+    page = docs("project/upgrade-notes.md")
     assert renamed(page, "setting") == compat.SETTINGS
     assert renamed(page, "event") == compat.EVENTS
 
 
 def test_template_variables_are_complete() -> None:
     """The template guide lists what a service has besides its keys, and the fields of its check and of a server."""
-    page = docs("template.md")
+    page = docs("reference/templates.md")
     of_service = {name: row["content"] for row in page.rows("service") for name in spans(row["service"])}
     assert set(of_service) == {"KEY", *ServiceView.__annotations__} - {"name"}
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
@@ -152,7 +155,7 @@ def test_each_module_that_the_readme_of_the_daemon_names_exists() -> None:
 
 def test_each_file_that_the_architecture_names_exists() -> None:
     """A short name such as `policy/decision.py` is relative to the daemon's folder."""
-    named = {code for code in docs("architecture.md").code if "/" in code and " " not in code}
+    named = {code for code in docs("project/architecture.md").code if "/" in code and " " not in code}
     assert len(named) > 20
     assert not sorted(name for name in named if not (TREE / name).exists() and not (DAEMON / name).exists())
 
@@ -203,26 +206,41 @@ def test_targets_of_links_exist(page: Page) -> None:
     assert not broken
 
 
-def test_every_page_is_linked() -> None:
-    """Each page of the documentation can be reached from another one."""
-    linked = {(page.path.parent / link.partition("#")[0]).resolve() for page in PAGES for link in page.links}
-    assert not {page.path for page in PAGES if page is not README} - linked
+def targets(page: Page) -> set[Path]:
+    """Return the files that a page links to."""
+    return {(page.path.parent / link.partition("#")[0]).resolve() for link in page.links}
 
 
-def test_pages_that_shipped_files_name_exist_and_are_shipped() -> None:
-    """Messages, comments of settings and units, and alert rules send their readers there."""
+def test_every_page_is_linked_but_the_pointers() -> None:
+    linked = {target for page in PAGES for target in targets(page)}
+    assert {page.path for page in PAGES} - linked == pointers()
+
+
+def test_index_lists_each_page_of_the_manual() -> None:
+    assert not set(TREE.glob("docs/*/*.md")) - pointers() - targets(docs("README.md"))
+
+
+def test_each_page_of_the_manual_is_shipped() -> None:
     setup = configparser.ConfigParser()
     setup.read(TREE / "setup.cfg")
     shipped = {
         path for paths in setup["options.data_files"].values() for one in paths.split() for path in TREE.glob(one)
     }
-    folders = ("daemon/rosterd", "haproxy", "compose", "debian", "examples", "docs/monitoring")
-    files = (path for folder in folders for path in (TREE / folder).rglob("*") if path.is_file())
-    texts = (path.read_text("utf-8", "replace") for path in files if path.suffix not in {".md", ".pyc", ".whl"})
-    found = {link for text in texts for link in re.findall(r"(?<![\w./])(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)}
-    assert ("docs/guide/troubleshooting.md", "the-agent-is-lost") in found
-    assert not {file for file, _ in found if TREE / file not in shipped}
-    assert not {(file, anchor) for file, anchor in found if anchor and anchor not in Page(TREE / file).anchors}
+    assert not set(TREE.glob("docs/**/*.md")) - shipped
+
+
+def test_pages_that_code_and_messages_name_exist() -> None:
+    """Only two files name a pointer: users edit them, so a changed comment would make dpkg ask."""
+    files = (path for folder in (*SHIPPED, "demo", "testbed", "tools") for path in (TREE / folder).rglob("*"))
+    found = {
+        (path.name, mention)
+        for path in files
+        if path.is_file() and path.suffix not in {".md", ".pyc", ".whl"} and path.parent.suffix != ".egg-info"
+        for mention in mentions(path.read_text("utf-8", "replace"))
+    }
+    assert ("rules.yml", Mention(TREE / "docs/guide/troubleshooting.md", "the-agent-is-lost")) in found
+    assert not {(name, mention) for name, mention in found if not mention.exists()}
+    assert {name for name, mention in found if mention.page in pointers()} == {"haproxy.cfg.j2", "keepalived.conf"}
 
 
 def make_targets() -> frozenset[str]:
@@ -264,7 +282,7 @@ def test_settings_and_events_that_are_named_exist(page: Page) -> None:
 @cache
 def listed_events() -> frozenset[str]:
     """Return the events in docs/reference/log-events.md."""
-    return frozenset(spans(row["event"])[0] for row in docs("log-events.md").rows("event"))
+    return frozenset(spans(row["event"])[0] for row in docs("reference/log-events.md").rows("event"))
 
 
 @cache
