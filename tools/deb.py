@@ -3,8 +3,8 @@
 The packages are made by debhelper from `debian/`, in a copy of the tree, so that the tree stays as it is. The Python
 packages that the daemon needs are wheels, taken by the lock file with hashes, for each Python that the daemon supports:
 the modules in machine code carry the version in their name and lie beside each other, and all else is the same file.
-So one package fits each release of Debian, and its installation needs no index. docs/decisions/0029 says why. `build/`
-keeps these files until the lock file changes, since pip takes most of the time.
+So one package fits each release of Debian, and its installation needs no index. docs/project/design.md says why.
+`build/` keeps these files until the lock file changes, since pip takes most of the time.
 """
 
 from __future__ import annotations
@@ -129,9 +129,7 @@ def lay_out(stage: Path) -> None:
     # Under its own name, CHANGELOG.md, debhelper would install it as Debian's changelog.
     (stage / "notes").mkdir()
     shutil.copyfile(TREE / "CHANGELOG.md", stage / "notes" / "NEWS.md")
-    shutil.copytree(TREE / "docs" / "monitoring", stage / "notes" / "docs" / "monitoring")
-    for page in TREE.glob("docs/*.md"):
-        shutil.copyfile(page, stage / "notes" / "docs" / page.name)
+    shutil.copytree(TREE / "docs", stage / "notes" / "docs", ignore=shutil.ignore_patterns("bench", "images", "man"))
     site = stage / "site"
     # Each file is written anew: the time of an old one would get into the package.
     merge([python_packages(supported_pythons((TREE / "setup.cfg").read_text(encoding="utf-8")))], site)

@@ -152,7 +152,7 @@ def traffic(clients, servers, report):
 
 @pytest.fixture
 def row(request, record_property):
-    return lambda result: record_property("apps", ("servers.md", request.node.name[5:44], result, "-"))
+    return lambda result: record_property("apps", ("traffic.md", request.node.name[5:44], result, "-"))
 
 
 def everyday_events(site, first, joining, probe):

@@ -26,6 +26,12 @@ def items(tree):
     return {item for reader in readers for item in reader(tree)}
 
 
+def reference(tree, name):
+    """Return the path of a reference page. Up to 0.4.0, the manual had no folders."""
+    folder = tree / "docs" / "reference"
+    return folder / name if folder.is_dir() else tree / "docs" / name
+
+
 def rows(page):
     """Yield the cells of each table row that begins with code or a number, and the heading above it."""
     heading = ""
@@ -41,7 +47,7 @@ def spans(cell):
 
 
 def settings(tree):
-    for section, cells in rows(tree / "docs" / "settings.md"):
+    for section, cells in rows(reference(tree, "settings.md")):
         key = f"{section}.{spans(cells[0])[0]}"
         yield f"setting {key}"
         yield from (f"setting {key} {word}" for word in spans(cells[1]) if word.startswith('"'))
@@ -75,7 +81,7 @@ def node_commands(tree):
 
 
 def exit_codes(tree):
-    for _, cells in rows(tree / "docs" / "exit-codes.md"):
+    for _, cells in rows(reference(tree, "exit-codes.md")):
         if cells[0].isdigit():
             yield f"exit-code {cells[0]}"
             yield from (f"exit-code {cells[0]} {kind}" for kind in spans(cells[1]))
@@ -105,7 +111,7 @@ def routes(tree):
 
 
 def metrics(tree):
-    for _, (name, kind, labels, _) in rows(tree / "docs" / "metrics.md"):
+    for _, (name, kind, labels, _) in rows(reference(tree, "metrics.md")):
         yield f"metric {name.strip('`')} {kind}"
         for label, values in re.findall(r"`(\w+)`: ((?:`\w+`(?:, )?)*)", labels):
             yield f"metric {name.strip('`')} {label}="
@@ -113,7 +119,7 @@ def metrics(tree):
 
 
 def events(tree):
-    for _, (name, _, fields, *_) in rows(tree / "docs" / "log-events.md"):
+    for _, (name, _, fields, *_) in rows(reference(tree, "log-events.md")):
         yield f"event {name.strip('`')}"
         yield from (f"event {name.strip('`')} {field}" for field in spans(fields))
 

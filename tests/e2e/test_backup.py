@@ -1,4 +1,4 @@
-"""The commands of docs/guide/backup.md, on hosts of their own, with a certificate from a real CA."""
+"""The commands of docs/setups/sidecars.md, on hosts of their own, with a certificate from a real CA."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ docker build --quiet --build-arg IMAGE=new-registrar --build-arg RUN_AS=root --t
 
 
 def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab, tmp_path: Path) -> None:
-    back_up = documented_with("docs/guide/backup.md", "docker compose exec")
-    restore = documented_with("docs/guide/backup.md", "docker compose run")
-    upgrade = documented_with("docs/guide/backup.md", "up -d balancer registrar")
+    back_up = documented_with("docs/setups/sidecars.md", "docker compose exec")
+    restore = documented_with("docs/setups/sidecars.md", "docker compose run")
+    upgrade = documented_with("docs/setups/sidecars.md", "up -d balancer registrar")
     app = {"my-app": f"{build_app('no-shell')}:1"}
     old = lab.add("old", {"new-balancer": "rosterd-balancer", "new-registrar": "rosterd-registrar", **app})
     old.run(AS_RELEASED)

@@ -179,7 +179,7 @@ async def test_gossip_key_is_replaced_without_a_failed_request(cluster: Containe
     await until_served(cluster, 2)
     shared = await cluster.run_in(await cluster.only("ha"), "cat", "/var/lib/cluster/encrypt_key")
     compose = shlex.join(cluster.engine.compose())
-    page = Page(HOME / "docs" / "containers.md")
+    page = Page(HOME / "docs" / "setups" / "images.md")
     commands = next(block.text for block in page.blocks if " keys rotate " in block.text)
     async with traffic(cluster):
         for command in commands.replace("docker compose -f compose/compose.yaml", compose).splitlines():

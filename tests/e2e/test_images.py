@@ -18,7 +18,7 @@ from tests.e2e.visits import UP_WITHIN_S, until_served
 
 pytestmark = pytest.mark.release
 
-PAGE = Page(Path(__file__).resolve().parents[2] / "docs" / "containers.md")
+PAGE = Page(Path(__file__).resolve().parents[2] / "docs" / "setups" / "images.md")
 DOCUMENTED_PROJECT = "compose"
 """The name that compose gives the project of compose/compose.yaml."""
 

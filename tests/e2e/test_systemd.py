@@ -20,7 +20,7 @@ pytestmark = pytest.mark.release
 
 COMMANDS = next(
     block.text.splitlines()
-    for block in Page(TREE / "docs" / "containers.md").blocks
+    for block in Page(TREE / "docs" / "setups" / "images.md").blocks
     if block.text.startswith("make deb\n")
 )
 GROUPS = Path("/sys/fs/cgroup")

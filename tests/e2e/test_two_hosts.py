@@ -1,4 +1,4 @@
-"""The recipe for a second Docker host in docs/setups/sidecars.md, with its own files and commands, on two engines."""
+"""The recipe for a second Docker host in docs/setups/swarm.md, with its own files and commands, on two engines."""
 
 from __future__ import annotations
 
@@ -35,12 +35,10 @@ async def test_app_on_a_second_host_is_served_and_deployed(
     hosts: tuple[Host, Host], image: str, tmp_path: Path
 ) -> None:
     here, there = (QuickStart(tmp_path, f"{image}:1", Engine.find("rosterd").compose_command) for _ in hosts)
-    for project, host, override in zip(
-        (here, there), hosts, documented("docs/setups/sidecars.md", "yaml")[-2:], strict=True
-    ):
+    for project, host, override in zip((here, there), hosts, documented("docs/setups/swarm.md", "yaml"), strict=True):
         project.environ["DOCKER_HOST"] = host.url
         (project.folder / "compose.override.yaml").write_text(override)
-    create_network, export_key, _ = documented("docs/setups/sidecars.md", "sh")[-3:]
+    create_network, export_key, _ = documented("docs/setups/swarm.md", "sh")
 
     async def until_served_by(*versions: str) -> None:
         async def is_served() -> bool:

@@ -19,7 +19,7 @@ from rosterd.cli import app
 from testbed.markdown import Block, Page
 from tests.support.documented import TREE
 
-PAGE: Final = Page(TREE / "docs" / "from-haproxy.md")
+PAGE: Final = Page(TREE / "docs" / "setups" / "from-haproxy.md")
 FILES: Final = TREE / "tests" / "fixtures" / "running_haproxy"
 
 NO_DESCRIPTION, NO_SOCKET, NO_LINE, VALID = (

@@ -12,7 +12,7 @@ from testbed.polling import until
 from testbed.serf_agent import SerfAgent
 from tests.support.documented import TREE
 
-PAGE = Page(TREE / "docs" / "install-by-hand.md")
+PAGE = Page(TREE / "docs" / "setups" / "by-hand.md")
 HANDLER = TREE / "haproxy" / "node" / "state_handler.py"
 KEY = "c2l4dGVlbiBieXRlcyBvZiBrZXkgLSB0aGlydHkgdHc="
 WITHIN_S = 30.0

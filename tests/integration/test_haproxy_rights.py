@@ -269,5 +269,5 @@ def test_only_root_may_enter_the_directory_of_supervisord() -> None:
     lines = (UNITS / "tmpfiles.conf").read_text(encoding="utf-8").splitlines()
     made = {words[1]: tuple(words[2:5]) for words in map(str.split, lines) if words[0] == "d"}
     assert {made[directory] for directory in own} == {("0700", "root", "root")}
-    page = (TREE / "docs" / "install-by-hand.md").read_text(encoding="utf-8")
+    page = (TREE / "docs" / "setups" / "by-hand.md").read_text(encoding="utf-8")
     assert all(f"install -d -o root -g root -m 700 {directory}\n" in page for directory in own)

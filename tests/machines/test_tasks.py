@@ -1,4 +1,4 @@
-"""docs/guide/settings.md on booted machines: the commands of each task succeed, and their duration is printed."""
+"""docs/setups/debian.md on booted machines: the commands of each task succeed, and their duration is printed."""
 
 from __future__ import annotations
 
@@ -17,10 +17,9 @@ from tests.machines.machine import Machine
 from tests.support.certificate import Certificate
 from tools.fresh.machine import TREE
 
-PAGE = Page(TREE / "docs" / "tasks.md")
-ROLLING = Page(TREE / "docs" / "rolling.md")
-INSTALLATION = Page(TREE / "docs" / "install.md")
-AVAILABILITY = Page(TREE / "docs" / "high-availability.md")
+PAGE = Page(TREE / "docs" / "setups" / "debian.md")
+ROLLING = Page(TREE / "docs" / "setups" / "rolling.md")
+AVAILABILITY = Page(TREE / "docs" / "setups" / "shared-address.md")
 SETTINGS = "etc/rosterd/rosterd.toml"
 TEMPLATE = "etc/rosterd/haproxy.cfg.j2"
 
@@ -106,7 +105,7 @@ def test_https_is_served(served: Served, settings: Path, tmp_path: Path) -> None
         (balancer.root / "etc/rosterd/tls/site.pem").write_text(bundle, encoding="utf-8")
         balancer.succeed("chgrp rosterd /etc/rosterd/tls/site.pem; chmod 640 /etc/rosterd/tls/site.pem")
         with settings.open("a", encoding="utf-8") as file:
-            file.write("\n" + shown("with-debian-packages", "toml", Page(TREE / "docs" / "tls.md")))
+            file.write("\n" + shown("https", "toml"))
         ask = f"curl --silent --insecure https://{balancer.address}"
         until(lambda: balancer.run(ask).output in {"web1", "web2"}, "answer by HTTPS")
 
@@ -137,7 +136,7 @@ def test_web_node_is_added_and_removed(served: Served) -> None:
 @pytest.fixture(scope="module")
 def second(served: Served) -> Machine:
     """A second balancer, set up with the commands of docs/setups/debian.md."""
-    install, join = shown("a-second-balancer", page=INSTALLATION).splitlines()
+    install, join = shown("a-second-balancer").splitlines()
     machine = served.cluster.machine("lb2")
     for package in served.cluster.packages:
         shutil.copy(package, machine.root)  # where commands run

@@ -39,7 +39,7 @@ def download_dependencies(machine, folder):
 def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
     if reason := obstacle():
         pytest.skip(reason)
-    apt, pipx, init = documented("install.md", "from-a-wheel-or-a-git-url")
+    apt, pipx, init = documented("setups/debian.md", "from-a-wheel-or-a-git-url")
     with Cluster(distro, []) as cluster:
         balancer, web = cluster.machine("lb1"), cluster.web_server("web1")
         download_dependencies(balancer, tmp_path / "locked")
@@ -67,6 +67,6 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
             balancer.succeed(f"{OFFLINE} {pipx} --force && rosterd check && {init} && systemctl restart rosterd")
         assert balancer.succeed("tail -1 /etc/rosterd/rosterd.toml") == "# mine\n"
 
-        for command in documented("install-by-hand.md", "removing-it"):
+        for command in documented("setups/by-hand.md", "removing-it"):
             balancer.succeed(command)
         assert "rosterd" not in balancer.run(f"({STATE}; ls /usr/local/bin) 2>/dev/null").output

@@ -141,7 +141,9 @@ def test_no_label_has_a_member_or_an_address(balancer: Balancer) -> None:
 
 def test_documentation_lists_exactly_the_metrics(balancer: Balancer) -> None:
     documented = {
-        line.split("`")[1] for line in (DOCS / "metrics.md").read_text().splitlines() if line.startswith("| `")
+        line.split("`")[1]
+        for line in (DOCS / "reference" / "metrics.md").read_text().splitlines()
+        if line.startswith("| `")
     }
     found = set()
     for name in names(scraped(balancer)):
@@ -192,8 +194,8 @@ def test_each_alert_fires_at_its_time_with_the_right_text() -> None:
 @pytest.mark.parametrize("alert", alerts())
 def test_each_alert_links_to_a_section_of_the_guide_that_names_it(alert: str) -> None:
     block = RULES.partition(f"- alert: {alert}\n")[2].partition("- alert:")[0]
-    (anchor,) = re.findall(r"runbook: docs/troubleshooting\.md#(\S+)", block)
-    page = Page(DOCS / "troubleshooting.md")
+    (anchor,) = re.findall(r"runbook: docs/guide/troubleshooting\.md#(\S+)", block)
+    page = Page(DOCS / "guide" / "troubleshooting.md")
     assert anchor in page.anchors
     assert alert in page.code
 

@@ -27,10 +27,11 @@ from tools.dist import build_rosterd, build_sdist, build_serf_rpc
 
 DAEMON: Final = TREE / "daemon"
 SHARE: Final = f"rosterd-{__version__}.data/data/share"
+MANUAL: Final = [str(page.relative_to(TREE)) for page in TREE.glob("docs/**/*.md")]
 SHARED: Final = {
     "man/man1/rosterctl.1": "docs/man/rosterctl.1",
     "man/man1/rosterd.1": "docs/man/rosterd.1",
-    **{f"doc/rosterd/docs/{one.name}": f"docs/{one.name}" for one in TREE.glob("docs/*.md")},
+    **{f"doc/rosterd/{page}": page for page in MANUAL},
     "rosterd/errors/503.http": "haproxy/errors/503.http",
     "rosterd/haproxy.cfg.j2": "haproxy/haproxy.cfg.j2",
     "rosterd/deploy-certificate": "haproxy/standalone/deploy-certificate",

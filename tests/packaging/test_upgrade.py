@@ -1,4 +1,4 @@
-"""The commands of docs/project/upgrade-notes.md under load: from the first release to this tree, and back.
+"""The commands of docs/setups/by-hand.md under load: from the first release to this tree, and back.
 
 The paths are those of the test, and it restarts the daemon itself. `make compat` has the details of an upgrade.
 """
@@ -14,7 +14,7 @@ from tests.compat.releases import FIRST, Release, ShippedBalancer, install
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, copied_tree
 
-PAGE = Page(TREE / "docs" / "upgrade.md")
+PAGE = Page(TREE / "docs" / "setups" / "by-hand.md")
 MAY_DIFFER = re.compile(r"^diff |rosterd plan")
 """Commands whose exit code 1 is a result."""
 
@@ -51,7 +51,7 @@ def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory):
         balancer.start()
         balancer.wait_served(balancer.add_web(), balancer.add_web())
         with balancer.traffic(rate=50):
-            follow("without-packages")
+            follow("upgrade")
             assert balancer.daemon.status()["version"] == __version__
-            follow("back-without-packages")
+            follow("roll-back")
             assert balancer.daemon.status()["version"] == old.version

@@ -51,7 +51,7 @@ FLOWS: Final[Mapping[str, Flow]] = {
     "start": Flow(Start.NOTHING, ("docs/project/demo.md",)),
     "lab": Flow(Start.NOTHING, ("docs/project/lab.md",)),
     "template": Flow(Start.INSTALLED, ("docs/reference/templates.md",)),
-    "tasks": Flow(Start.INSTALLED, ("docs/setups/rolling.md", "docs/guide/settings.md", "docs/setups/from-haproxy.md")),
+    "tasks": Flow(Start.INSTALLED, ("docs/setups/rolling.md", "docs/setups/debian.md", "docs/setups/from-haproxy.md")),
     "examples": Flow(
         Start.NOTHING, ("examples/README.md", *(f"examples/{example}/README.md" for example in _EXAMPLES))
     ),

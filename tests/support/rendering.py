@@ -56,7 +56,7 @@ def extending(**blocks):
 
 def recipes():
     """Return the templates of docs/reference/templates.md by the anchors of their chapters."""
-    page = Page(Path(__file__).parents[2] / "docs" / "template.md")
+    page = Page(Path(__file__).parents[2] / "docs" / "reference" / "templates.md")
     return {each.anchor: each.text for each in page.blocks if each.language == "jinja"}
 
 

@@ -20,7 +20,7 @@ def test_no_module_imports_a_test_module() -> None:
 
 def test_each_log_event_in_the_tests_exists() -> None:
     """A test that expects no event of a misspelt name could not fail."""
-    listed = set(LISTED_EVENT.findall((TREE / "docs" / "log-events.md").read_text(encoding="utf-8")))
+    listed = set(LISTED_EVENT.findall((TREE / "docs" / "reference" / "log-events.md").read_text(encoding="utf-8")))
     tests = (path.read_text(encoding="utf-8") for path in sorted((TREE / "tests").rglob("*.py")))
     asked = {name for text in tests for name in ASKED_EVENT.findall(text)}
     assert "proxy.reloaded" in asked

@@ -18,7 +18,7 @@ from tests.page.scenes import quiet, service, troubled
 from tests.support.command_line import command_names
 
 TREE = Path(__file__).parents[3]
-GUIDE = Page(TREE / "docs" / "troubleshooting.md")
+GUIDE = Page(TREE / "docs" / "guide" / "troubleshooting.md")
 KINDS = {value for name, value in vars(troubles).items() if re.fullmatch("[A-Z][A-Z_]*", name) and type(value) is str}
 
 

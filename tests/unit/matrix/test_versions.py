@@ -87,7 +87,7 @@ def test_missing_mirror_or_keyring_is_an_error_with_the_remedy() -> None:
 
 def test_every_version_is_documented() -> None:
     """The page on versions has a row for each."""
-    page = (TREE / "docs" / "versions.md").read_text(encoding="utf-8")
+    page = (TREE / "docs" / "reference" / "limits.md").read_text(encoding="utf-8")
     rows = re.findall(r"(?m)^\| (HAProxy|Serf) \| ([\d.]+) \| (.*) \|$", page)
     assert [version for name, version, _ in rows if name == "HAProxy"] == [*HAPROXY.versions]
     assert [version for name, version, _ in rows if name == "Serf"] == [*SERF.versions]
