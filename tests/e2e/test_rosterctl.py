@@ -50,7 +50,7 @@ def team(shared_lab):
     web2 = shared_lab.add("web2", containerd_store=True)
     laptop.open_ssh(web1)
     laptop.open_ssh(web2, forwards=False)
-    connect_by_wireguard(web1, web2, documented(PAGE, "ini")[0])
+    connect_by_wireguard(web1, web2, documented("docs/guide/hosts.md", "ini")[0])
     shop = laptop.check_out("shop", "shop")
     shop.write("compose.yaml", documented(PAGE, "yaml")[0])
     shop.write(".env", "DB_PASSWORD='s3$cret'\n")
