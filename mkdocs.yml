@@ -13,9 +13,9 @@ validation:
   unrecognized_links: warn
 
 theme:
-  name: material
-  font: false
-  features: [content.code.copy, navigation.footer, search.highlight]
+  name: readthedocs
+  # It would load a script from another site.
+  highlightjs: false
 plugins: [search]
 
 markdown_extensions:
@@ -23,11 +23,8 @@ markdown_extensions:
       permalink: true
       # The same anchors as on GitHub.
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
-  - pymdownx.superfences:
-      custom_fences:
-        - name: mermaid
-          class: mermaid
-          format: !!python/name:pymdownx.superfences.fence_code_format
+  # Code blocks inside of lists.
+  - pymdownx.superfences
 
 nav:
   - Quick start: README.md
