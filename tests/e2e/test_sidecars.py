@@ -8,7 +8,7 @@ import pytest
 
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
-from testbed.containers.quick_start import COMPOSE_FILE, documented
+from testbed.containers.quick_start import COMPOSE_FILE, documented, documented_with
 from testbed.polling import until
 from tests.e2e.readme import usual_images
 
@@ -56,7 +56,7 @@ def test_other_projects_return_after_the_key_is_lost_and_stay_during_a_rotation(
 
     # A registrar that starts in the middle of a rotation has the old key, and must not give it to the others.
     before = agents()
-    (rotation,) = (block for block in documented("docs/setups/sidecars.md", "sh") if "keys rotate" in block)
+    rotation = documented_with("docs/reference/hosts.md", "haproxy.node.keys replace")
     rotate, _, store = rotation.partition("&&")
     shop(f"{rotate}'")
     shop("docker compose restart registrar")

@@ -30,7 +30,18 @@ from tests.support.documented import FLOWS, TREE, Command, Start, to_run
 
 LONGEST_S = 90.0
 END_WITHIN_S = 60.0
-LEFT_OUT = (".git", ".venv", ".run", ".fresh", ".programs", ".hypothesis", "__pycache__", ".*_cache", "*.egg-info")
+LEFT_OUT = (
+    ".git",
+    ".venv",
+    ".run",
+    ".fresh",
+    ".programs",
+    "build",
+    ".hypothesis",
+    "__pycache__",
+    ".*_cache",
+    "*.egg-info",
+)
 VENV_PARTS = ("bin", "lib", "include", "pyvenv.cfg")
 LEVELS = ("demo", "test")
 OTHER_PORTS = range(21_000, 29_000)

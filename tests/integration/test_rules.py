@@ -1,4 +1,4 @@
-"""Each key of docs/guide/access.md in a real HAProxy. scenarios/test_access.py tries every way in."""
+"""Each key of docs/reference/access.md in a real HAProxy. scenarios/test_access.py tries every way in."""
 
 import gzip
 import json

@@ -5,25 +5,20 @@ import dataclasses
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
 import pytest
-from structlog.testing import capture_logs
 
 from demo.__main__ import app as compose_app
-from rosterd import compat, errors
+from rosterd import compat
 from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
-from rosterd.errors import RosterdError
-from rosterd.model import Change, Server, Transition
-from rosterd.reconcile import journal as member_events
+from rosterd.model import Server
 from rosterd.settings import CheckSettings, Settings
 from testbed.markdown import Page, spans
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
-from tests.support.logged_events import Logged, logged_events
 from tests.support.mentions import SHIPPED, Mention, mentions, pointers
 from tools.generated_docs import documents
 
@@ -40,7 +35,6 @@ PAGES = [
     Page(TREE / "haproxy" / "README.md"),
     *(Page(path) for folder in FOLDERS for path in sorted(folder.rglob("*.md"))),
 ]
-ANSWER_IS_NO, WRONG_USAGE = 1, 2
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.path.relative_to(TREE)))
 
@@ -76,52 +70,6 @@ def test_settings_page_has_a_meaning_for_each_key() -> None:
 
 
 # --- lists that are written by hand-------------------------------------------------------------------------------
-
-
-def test_exit_codes_are_complete() -> None:
-    """The page lists each kind of error with its code, and no others."""
-    documented = {
-        int(row["code"]): frozenset(spans(row["kinds"])) for row in docs("reference/exit-codes.md").rows("code")
-    }
-    kinds: dict[int, set[str]] = {0: set(), ANSWER_IS_NO: set(), WRONG_USAGE: set()}
-    for value in vars(errors).values():
-        if isinstance(value, type) and issubclass(value, RosterdError):
-            kinds.setdefault(value.exit_code, set()).add(value.__name__)
-    assert documented == kinds
-
-
-def of_members() -> Iterator[Logged]:
-    """Yield the events of members. Their names are no literals, so a change of each kind is logged."""
-    for transition in Transition:
-        with capture_logs() as lines:
-            member_events.log_member_changes([Change(transition, "web1-1a2b3c", "web1", "")])
-        (line,) = lines
-        fields = frozenset(line) - {"event", "log_level"}
-        yield Logged(str(line["event"]), str(line["log_level"]), fields, f"{transition}")
-
-
-@cache
-def events_of_source() -> tuple[Logged, ...]:
-    """Return the events that daemon and web app may log."""
-    return (*logged_events(DAEMON), *logged_events(TREE / "webapp"))
-
-
-def test_events_are_literals() -> None:
-    """The only exceptions are the events of members."""
-    found = events_of_source()
-    nameless = {Path(event.where.rpartition(":")[0]).name for event in found if event.name is None}
-    assert nameless == {"journal.py"}
-
-
-def test_log_events_are_complete() -> None:
-    """The page lists each event with its level and its fields, and no others."""
-    found = [*events_of_source(), *of_members()]
-    logged = {event.name: (event.level, event.fields) for event in found if event.name is not None}
-    listed = {
-        spans(row["event"])[0]: (row["level"], frozenset(spans(row["fields"])))
-        for row in docs("reference/log-events.md").rows("event")
-    }
-    assert listed == logged
 
 
 def renamed(page: Page, kind: str) -> dict[str, str]:

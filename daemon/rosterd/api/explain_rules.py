@@ -1,4 +1,4 @@
-"""What the rules of docs/guide/access.md do with a URL, in the order of the template. Pure."""
+"""What the rules of docs/reference/access.md do with a URL, in the order of the template. Pure."""
 
 from __future__ import annotations
 

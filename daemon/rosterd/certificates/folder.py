@@ -1,6 +1,6 @@
 """Reads and watches the folder in which an operator or an ACME client puts certificates.
 
-docs/guide/https.md has the layouts.
+docs/reference/certificates.md has the layouts.
 
 Edits are debounced like those of the settings, and only changed files are read again. They are read in batches, so that
 thousands of them are not taken for a file system that hangs. Subfolders are polled: each watch would take two threads

@@ -1,6 +1,6 @@
 """The keys of forward authentication, and of the exemptions from it and from passwords. Pure.
 
-See docs/guide/access.md.
+See docs/reference/access.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The keys that refuse, redirect or rewrite the requests of a service. Pure. docs/guide/access.md is their manual.
+"""The keys that refuse, redirect or rewrite the requests of a service. Pure. docs/reference/access.md is their manual.
 
 Services with equal rules share one set of lines in the template, and the map names the set of each service. So a
 further service with known rules is a map entry, and costs the requests of other services nothing.
