@@ -2,6 +2,7 @@
 
 - `docs/reference/settings.md`, from the settings classes;
 - `docs/reference/metrics.md`, from the metrics themselves;
+- the commands, labels, log events and exit codes in `docs/reference` (`tools/reference`);
 - `daemon/rosterd/admin/openapi.json`, from the shapes of the answers;
 - the diagram of the Serf session in `docs/project/design.md`, from its transition table;
 - the results in `docs/project/benchmark.md`, from `docs/bench/results.json`;
@@ -35,14 +36,12 @@ from tools import openapi
 from tools.bench import page as bench_page
 from tools.guide_page import guide_page
 from tools.man_page import ctl_man_page, man_page
+from tools.reference import commands, exit_codes, labels, log_events
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
-
-DIAGRAM: Final = re.compile(
-    r"(?<=<!-- session diagram: begin)([^\n]*-->\n).*?(?=<!-- session diagram: end -->)", re.DOTALL
-)
-RESULTS: Final = re.compile(r"(?<=<!-- results: begin)([^\n]*-->\n).*?(?=<!-- results: end -->)", re.DOTALL)
+REFERENCE: Final = DOCS / "reference"
+HELP: Final = TREE / "daemon" / "rosterd" / "admin" / "page" / "help.html"
 
 Schema = dict[str, Any]
 
@@ -63,23 +62,26 @@ OPENING: Final = """\
 
 <!-- Made by `python -m tools.generated_docs` from daemon/rosterd/{settings,services}: edit the descriptions there. -->
 
-One TOML file: `--settings FILE`, the variable `ROSTERD_SETTINGS`, or `/etc/rosterd/rosterd.toml` where it exists.
-Without a file every key has its default.
+This page lists every key of `rosterd/rosterd.toml`. [The guide](../guide/settings.md) shows how to change that file.
 
-- Each key is also an environment variable, `ROSTERD_SECTION__KEY`, which takes precedence over the file. A list is
-  given with commas, `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`, or as JSON. The services are JSON:
-  `ROSTERD_SERVICES='[{"name": "app", "port": 8080}]'`.
-- `ROSTERD_OVERRIDES` names optional files, separated by colons, whose keys replace those of the settings file. A list
-  such as `[[services]]` is replaced as a whole. The daemon starts with the last good ones if they are invalid.
-- Unknown keys, and variables that name no section, are refused. All mistakes are reported together, each with its key;
-  `rosterd check` does that without starting anything.
-- [Keys of earlier releases](upgrade.md#renamed) still work, with a warning. `version = 1` at the top of the file is
-  optional: it is the version of the file's format.
+- The column "default" has the value that applies if no file sets the key. rosterd comes with *shipped settings*, which
+  set some keys to other values. On a Docker host, your file overrides the shipped settings.
 - A key that ends in `_s` is a duration in seconds; fractions are fine. One that ends in `_per_s` is a number a second.
+- A key marked "restart" keeps its old value until the daemon is restarted, and the log event
+  `settings.restart_needed` names it. All other keys apply at once.
+- Unknown keys are refused. [Keys of earlier releases](../project/upgrade-notes.md#renamed) still work, with a warning.
 - A relative path is relative to the working directory of the daemon.
-- An edit of the file takes effect within a moment. If it is rejected, the log event `config.candidate_rejected` has the
-  reason. Keys marked "restart" keep their old value until the daemon is restarted; `settings.restart_needed` lists
-  them. The environment is read only at the start.
+- `version = 1` at the top of the file is optional. It is the version of the file's format.
+
+## Files and variables
+
+You need these only if you start the daemon yourself. Each source overrides those before it:
+
+1. The file that `--settings` or `ROSTERD_SETTINGS` names, or else `/etc/rosterd/rosterd.toml`.
+2. The files that `ROSTERD_OVERRIDES` names, separated by colons, if they exist. A list such as `[[services]]` replaces
+   the whole earlier list. If these files are not valid at the start, the daemon uses its last good copy of them.
+3. Environment variables, which are read only at the start. Write a list with commas or as JSON, as in
+   `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`. A variable that names no section is refused.
 """
 
 
@@ -88,11 +90,11 @@ METRICS_OPENING: Final = """\
 
 <!-- Made by `python -m tools.generated_docs` from telemetry/metrics.py and admin/metrics.py in daemon/rosterd. -->
 
-`/metrics` of the admin interface (`admin.listen`), as Prometheus reads it. Counters begin at zero with the process.
-No name of a member or a server is a label: how many series there are is bounded by the settings alone. HAProxy's own
-metrics (requests, sessions, errors, each server) are at `/metrics` of `proxy.stats_bind`, where it has an exporter.
+The [admin API](monitoring.md#admin-api) serves these metrics at `/metrics`, for Prometheus. Counters begin at zero when
+the daemon starts. No label has the name of a container, so deploys add no series.
 
-[monitoring/](monitoring/) has what to scrape, alert rules with their tests, and a dashboard for Grafana.
+For requests, errors and single servers, scrape HAProxy's own `/metrics` at `proxy.stats_bind`. rosterd comes with
+[a scrape configuration, alerts and a dashboard](../monitoring/README.md).
 
 | metric | type | labels | meaning |
 |---|---|---|---|
@@ -136,8 +138,10 @@ def _services(classes: Mapping[str, Schema]) -> str:
     lines = [
         "## `[[services]]`",
         "",
-        f"{service['description']} An edit needs no restart. A [custom template](template.md) that ignores",
-        "a key which it should use is warned of; one that ignores a key which it must use is rejected.",
+        f"{service['description']} An edit needs no restart.",
+        "",
+        "The last column matters only for a [custom template](templates.md). rosterd warns if the template ignores a",
+        "key that it should use, and rejects the template if it ignores a key that it must use.",
         "",
         """As a variable, all of them: `ROSTERD_SERVICES='[{"name": "nodes", "match": {"role": "backend"}}]'`.""",
         "",
@@ -157,13 +161,13 @@ def _services(classes: Mapping[str, Schema]) -> str:
         "",
         "### `[services.forward_auth]`",
         "",
-        f"{classes['ForwardAuthSettings']['description']} [Passwords and login](login.md) has examples.",
+        f"{classes['ForwardAuthSettings']['description']} [The guide](../guide/access.md) has examples.",
         "",
         *_table_of(classes["ForwardAuthSettings"]["properties"]),
         "",
         "## `[rules.NAME]`",
         "",
-        f"{classes['RuleSet']['description']} A [set](rules.md#rule-sets) can have these keys of `[[services]]`:",
+        f"{classes['RuleSet']['description']} A [set](access.md#rule-sets) can have these keys of `[[services]]`:",
         f"{', '.join(f'`{key}`' for key in classes['RuleSet']['properties'])}.",
         "",
         """As a variable: `ROSTERD_RULES='{"office": {"allow": ["10.0.0.0/8"]}}'`. A set in a variable or in an""",
@@ -171,7 +175,7 @@ def _services(classes: Mapping[str, Schema]) -> str:
         "",
         "## `[[declared]]`",
         "",
-        f"{classes['Block']['description']} These [sites](sites.md) inherit any other key of `[[services]]` but",
+        f"{classes['Block']['description']} These [sites](labels.md) inherit any other key of `[[services]]` but",
         f"{singular}.",
         "",
         "Variables such as `ROSTERD_DECLARED__HOSTS=*` add one block, or override the file's block with these `hosts`.",
@@ -298,36 +302,41 @@ def setting_tags() -> str:
 def documents() -> Mapping[Path, Callable[[], str]]:
     """Return the function that makes the content of each document."""
     return {
-        DOCS / "settings.md": settings_page,
-        DOCS / "metrics.md": metrics_page,
+        REFERENCE / "settings.md": settings_page,
+        REFERENCE / "metrics.md": metrics_page,
+        REFERENCE / "commands.md": commands.page,
+        REFERENCE / "log-events.md": log_events.page,
+        REFERENCE / "exit-codes.md": exit_codes.page,
         DOCS / "man" / "rosterd.1": man_page,
         DOCS / "man" / "rosterctl.1": ctl_man_page,
-        TREE / "daemon" / "rosterd" / "admin" / "page" / "help.html": partial(guide_page, DOCS / "troubleshooting.md"),
+        HELP: partial(guide_page, DOCS / "guide" / "troubleshooting.md"),
         TREE / "daemon" / "rosterd" / "admin" / "openapi.json": openapi.text,
         TREE / "daemon" / "rosterd_node" / "setting_tags.py": setting_tags,
         **{DOCS / name: partial(_with_parts, DOCS / name, parts) for name, parts in _PARTS.items()},
     }
 
 
-def _with_parts(page: Path, parts: Mapping[re.Pattern[str], Callable[[], str]]) -> str:
+def _with_parts(page: Path, parts: Mapping[str, Callable[[], str]]) -> str:
     """Return a page with the generated text between each pair of marks."""
     text = page.read_text(encoding="utf-8")
-    for marks, made in parts.items():
-        text = _with(text, marks, made())
+    for part, made in parts.items():
+        text = _with(text, part, made())
     return text
 
 
-def _with(page: str, marks: re.Pattern[str], made: str) -> str:
+def _with(page: str, part: str, made: str) -> str:
     """Return a page with the generated text between its two marks."""
+    marks = re.compile(rf"(<!-- {part}: begin[^\n]*-->\n).*?(?=<!-- {part}: end -->)", re.DOTALL)
     text, replaced = marks.subn(lambda begin: begin[1] + made, page)
     if replaced != 1:
         raise ValueError(f"{page[:40]!r} …: the two marks {marks.pattern} are not there once each")
     return text
 
 
-_PARTS: Final[Mapping[str, Mapping[re.Pattern[str], Callable[[], str]]]] = {
-    "design.md": {DIAGRAM: session_diagram},
-    "bench.md": {RESULTS: bench_page.section},
+_PARTS: Final[Mapping[str, Mapping[str, Callable[[], str]]]] = {
+    "project/design.md": {"session diagram": session_diagram},
+    "project/benchmark.md": {"results": bench_page.section},
+    "reference/labels.md": {"site labels": labels.of_site, "container labels": labels.of_container},
 }
 """Pages of which only parts are generated."""
 

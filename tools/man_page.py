@@ -1,7 +1,7 @@
 """Makes the manual page of `rosterd` from its own help: `tools/generated_docs.py` writes it to `docs/man/rosterd.1`.
 
 Names, options and their help come from the command line, files and their meaning from the settings, exit codes from
-`docs/reference/exit-codes.md`. This module has the rest. The text is roff with the macros of man(7).
+`tools/reference`. This module has the rest. The text is roff with the macros of man(7).
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Collection, Iterable, Iterator
-from pathlib import Path
 from typing import Final
 
 import click
@@ -19,10 +18,9 @@ from rosterd.cli import app
 from rosterd.paths import ENV_PREFIX, SETTINGS_FILE, SETTINGS_VARIABLE
 from rosterd.settings import ProxySettings
 from rosterd_ctl.cli import app as ctl_app
-from testbed.markdown import Page
+from tools.reference import exit_codes
 
 NAME: Final = "rosterd"
-EXIT_CODES: Final = Page(Path(__file__).resolve().parents[1] / "docs" / "exit-codes.md")
 
 ABOUT: Final = """\
 `rosterd run` is a daemon beside HAProxy. It reads the member list of the local Serf agent and keeps HAProxy's servers
@@ -50,7 +48,7 @@ def man_page() -> str:
         *_section("DESCRIPTION", *_text(ABOUT)),
         *_section("OPTIONS", *_options(app)),
         *_section("COMMANDS", *_commands(app, NAME)),
-        *_section("EXIT STATUS", *_terms((row["code"], row["when"]) for row in EXIT_CODES.rows("code"))),
+        *_section("EXIT STATUS", *_terms((each.code, each.meaning) for each in exit_codes.of_rosterd())),
         *_section("SIGNALS", *_terms(SIGNALS)),
         *_section("ENVIRONMENT", *_terms(_variables())),
         *_section("FILES", *_terms(_files())),

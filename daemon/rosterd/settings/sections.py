@@ -161,9 +161,11 @@ class PolicySettings(Section):
         description="Suppress a member that returns after this many departures (it left, failed, or its tags took it "
         "out of the traffic) within about one half-life; 0 disables damping",
     )
-    flap_half_life_s: PositiveSeconds = Field(30.0, description="Half-life of a member's departures")
+    flap_half_life_s: PositiveSeconds = Field(
+        30.0, description="Time after which a departure counts half for flap_limit"
+    )
     quarantine_hold_s: Seconds = Field(
-        600.0, description="Time that a server keeps its last valid line when its member no longer parses"
+        600.0, description="Time that a server stays as it was after its member's address or tags became invalid"
     )
     stale_after_s: Seconds = Field(
         30.0,
@@ -234,8 +236,8 @@ class ProxySettings(Section):
     )
     access_log_format: Literal["text", "json"] = Field(
         "text",
-        description="HAProxy's usual text; or [one JSON object](logs.md#the-access-log) for each request, with an id "
-        "that servers get in `X-Request-Id`",
+        description="HAProxy's usual text; or [one JSON object](monitoring.md#the-access-log) for each request, "
+        "with an id that servers get in `X-Request-Id`",
     )
     error_503_file: PathWord | None = Field(
         None,
@@ -600,6 +602,6 @@ class LogSettings(Section):
     )
     event_names: Literal["auto", "current", "old"] = Field(
         "auto",
-        description="Which name a [renamed event](upgrade.md#renamed) has in the log and in `/v1/events`. auto selects "
-        "old if the settings use any old key, and otherwise current",
+        description="Which name a [renamed event](../project/upgrade-notes.md#renamed) has in the log and in "
+        "`/v1/events`. auto selects old if the settings use any old key, and otherwise current",
     )
