@@ -34,7 +34,7 @@ docker build --quiet --build-arg IMAGE=new-registrar --build-arg RUN_AS=root --t
 
 
 def test_backup_of_the_release_is_restored_and_the_release_is_upgraded(lab: Lab, tmp_path: Path) -> None:
-    back_up = documented_with("docs/setups/sidecars.md", "docker compose exec")
+    back_up = documented_with("docs/setups/sidecars.md", "balancer tar -cz")
     restore = documented_with("docs/setups/sidecars.md", "docker compose run")
     upgrade = documented_with("docs/setups/sidecars.md", "up -d balancer registrar")
     app = {"my-app": f"{build_app('no-shell')}:1"}

@@ -117,7 +117,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "./rosterd-host init",
         "./rosterd-host join TOKEN",
         "./rosterd-host token --balancer",
-        "./rosterd-host firewall",
         "./rosterd-deploy --on default --on ssh://web2 app",
         "./rosterd-host up",
         "./rosterd-host restore <rosterd.tar.gz",
@@ -126,13 +125,11 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a Docker host with the reader's sites and files": (
         "curl -H 'Host: blog.example.org' http://web1/",
-        "curl -i -H 'Host: www.example.org' http://web1/cart",
         "curl -u ada https://wiki.example.org/",
         "rosterctl acme retry",
         "docker exec rosterd-balancer rosterd balancers",
         "docker exec rosterd-balancer rosterd check",
         "rosterctl explain http://blog.example.org/",
-        "rosterctl explain https://blog.example.org/",
         "rosterctl explain https://example.org/",
         "rosterctl forget blog.example.org",
         (
@@ -142,7 +139,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "sudo chgrp 900 rosterd/dns.token && sudo chmod 640 rosterd/dns.token",
         "(umask 077 && sudo tar -cz rosterd >settings.tar.gz)",
         "./rosterd-host token",
-        "./rosterd-deploy --closes /api/v1 app",
     ),
     "needs Docker hosts with sshd; tests/e2e/test_rosterctl.py has them": (
         "rosterctl setup",
@@ -158,10 +154,15 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl deploy -f compose.yaml --env-file production.env",
         "rosterctl deploy -p staging --env-file staging.env",
         "rosterctl drain --wait 60 @web2",
+        "rosterctl firewall --on ssh://web1",
         "rosterctl history",
+        "rosterctl keys rotate --keyring /run/node/keyring",
         "rosterctl leave --on ssh://web2",
         "rosterctl ready @web2",
         "rosterctl restore --on ssh://web1 <~/rosterd.tar.gz",
+        "(umask 077 && docker -H ssh://web1 compose -p shop exec -T db pg_dump -U postgres >~/shop.sql)",
+        "rosterctl deploy db",
+        "docker -H ssh://web1 compose -p shop exec -T db psql -U postgres <~/shop.sql",
     ),
     "downloads packages, and installs into the reader's home": ("pipx install .", "pipx install --force ."),
     "signs in on other Docker hosts": (
@@ -258,19 +259,14 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a Docker host with the sites of the page": (
         "cp compose/rosterd-host compose/rosterd-deploy ~/shop && cd ~/shop",
-        "rosterctl version --running",
-        "rosterctl explain http://wiki.example.org/ --client 203.0.113.7",
-        "rosterctl explain http://wiki.example.org/ --client 10.1.2.3",
         "rosterctl maint --service wiki.example.org",
         "rosterctl ready --service wiki.example.org",
-        "rosterctl explain http://shop.example.org/api/users",
         "rosterctl status --unhealthy",
         (
             "docker exec -e ROSTERD_OVERRIDES=/etc/rosterd/compose.toml:/etc/rosterd/docker-host.toml:"
             "/etc/rosterd/local/try.toml   rosterd-balancer rosterd check"
         ),
         "rosterctl record --anonymous - >recording.jsonl",
-        """docker logs rosterd-balancer 2>&1 | jq -c 'select(.level != "info" or .status >= 500)'""",
     ),
 }
 

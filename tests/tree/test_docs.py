@@ -35,6 +35,7 @@ PAGES = [
     Page(TREE / "haproxy" / "README.md"),
     *(Page(path) for folder in FOLDERS for path in sorted(folder.rglob("*.md"))),
 ]
+FILE_ENDINGS = (".conf", ".json", ".yml")
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.path.relative_to(TREE)))
 
@@ -224,7 +225,7 @@ def test_settings_and_events_that_are_named_exist(page: Page) -> None:
     words = {word for code in page.code for word in re.findall(r"^([a-z_]+)\.([a-z_0-9]+)$", code)}
     renamed = {spans(row["old name"])[0] for row in page.rows("old name")}
     unknown = {".".join(word) for word in words if word[0] in nouns} - events - settings - renamed
-    assert not {word for word in unknown if not is_module(word)}
+    assert not {word for word in unknown if not is_module(word) and not word.endswith(FILE_ENDINGS)}
 
 
 @cache
