@@ -13,7 +13,7 @@ validation:
   unrecognized_links: warn
 
 theme:
-  name: readthedocs
+  name: mkdocs
   # It would load a script from another site.
   highlightjs: false
 plugins: [search]
