@@ -11,6 +11,7 @@ from rosterd_ctl.project import Document, Kind, Port, Service, Storage
 from rosterd_ctl.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
+from rosterd_node.tag_names import ALLOW, RULES
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "use_api_socket")
 """These need Compose to start and stop the container, and a release has it only create one."""
@@ -173,12 +174,13 @@ def _has_same_driver(defined: Document, present: Document) -> bool:
 
 
 def questions(project: str, service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
-    """Yield the changes that may come from the wrong checkout. A value is never among them."""
+    """Yield the changes that may come from the wrong checkout. No variable's value is among them."""
     present = [(host, container) for host in hosts for container in host.present(service.name)]
     variables, secrets = set[str](), set[str]()
     targets = {mount.target for mount in service.mounts if mount.is_writable or not mount.digest}
     for host, container in present:
         variables |= _changed_variables(service, container, host.image_environments.get(container.image_id, {}))
+        yield from _lost_protections(container.labels, service.labels)
         for mount in service.mounts:
             mounted = container.mounts.get(mount.target)
             if mount.is_secret and mounted and mounted.source != shipped_path(project, mount):
@@ -187,12 +189,29 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
             if mount.holds_data and mount.target not in targets and mount.source not in host.untouched:
                 yield f"no longer has {mount.source} on {host.name} at {mount.target}"
     if released and not present:
+        yield from _lost_protections(released.labels, service.labels)
         variables = {name for name, _ in service.environment.items() ^ released.environment.items()}
         secrets = {mount.target for mount in service.mounts if mount.is_secret and mount not in released.mounts}
     if variables:
         yield f"these variables change: {', '.join(sorted(variables))}"
     if secrets:
         yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
+
+
+def _lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:
+    """A rollback or an old checkout brings back the labels from before a site was closed."""
+    for label, value in sorted(before.items()):
+        if not label.startswith(PREFIX):
+            continue
+        had, has = _items(value), _items(after.get(label, ""))
+        if label.endswith(f".{RULES}") and had - has:
+            yield f"{label} no longer has {', '.join(sorted(had - has))}, which may open the site"
+        if label.endswith(f".{ALLOW}") and (label not in after or has - had):
+            yield f"{label} may admit further clients"
+
+
+def _items(value: str) -> set[str]:
+    return set(value.replace(",", " ").split())
 
 
 def questions_of_data(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:

@@ -107,6 +107,26 @@ def test_changed_variable_is_asked_about_by_its_name_alone(world, after, is_down
     assert "-value" not in question
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "is_asked"),
+    [
+        ({"rosterd.rules": "staff"}, {}, True),
+        ({"rosterd.rules": "staff,limit"}, {"rosterd.rules": "limit"}, True),
+        ({"rosterd.rules": "staff"}, {"rosterd.rules": "limit,staff"}, False),
+        ({"rosterd.allow": "10.0.0.0/24"}, {}, True),
+        ({"rosterd.allow": "10.0.0.0/24"}, {"rosterd.allow": "10.0.0.0/8"}, True),
+        ({"rosterd.allow": "10.0.0.1,10.0.0.2"}, {"rosterd.allow": "10.0.0.1"}, False),
+        ({}, {"rosterd.allow": "10.0.0.1"}, False),
+    ],
+)
+def test_release_that_may_open_a_site_is_asked_about(world, before, after, is_asked):
+    labels = world.services["web"]["labels"]
+    world.services["web"]["labels"] = labels | before
+    world.deploy()
+    world.services["web"]["labels"] = labels | after
+    assert bool(world.plan().questions) is is_asked
+
+
 def test_changed_secret_is_asked_about(world):
     world.secrets["key"], world.services["web"]["secrets"] = {"content": "one"}, [{"source": "key"}]
     world.deploy()
