@@ -212,6 +212,10 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
     selection = _selection()
     checkout = Checkout(selection)
     urls = selection.hosts or checkout.targets().urls
+    if name in ("init", "join", "restore") and "--address" not in arguments:
+        address = checkout.targets().addresses.get(urls[0])
+        if address:
+            arguments = [*arguments, "--address", address]
     with contextlib.ExitStack() as stack:
         if len(urls) == 1:
             engine = stack.enter_context(connect(urls[0]))
@@ -219,7 +223,10 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
             engine = balancer_among(reachable(urls, stack)).engine
         else:
             raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
-        sys.exit(cluster.run_script(engine, [name, *arguments], checkout.folder))
+        exit_code = cluster.run_script(engine, [name, *arguments], checkout.folder)
+    if name == "restore" and not exit_code and {"-h", "--help"}.isdisjoint(arguments):
+        say("done: the balancer is back; `rosterctl deploy` starts each project's containers")
+    sys.exit(exit_code)
 
 
 def _pass_on(name: str, summary: str, run: Callable[[str, Sequence[str]], None]) -> None:
