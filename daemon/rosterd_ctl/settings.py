@@ -21,6 +21,7 @@ from rosterd_ctl.engine import Engine, files_in
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hosts import BALANCER, Host
 from rosterd_ctl.own_images import REGISTRAR_IMAGE
+from rosterd_ctl.project import Document
 from rosterd_ctl.running import ROOT
 
 LOCAL: Final = "rosterd"
@@ -30,6 +31,10 @@ MAIN: Final = "rosterd.toml"
 GROUP: Final = 900
 """That of the balancer's user."""
 APPLIED_WITHIN_S: Final = 60.0
+RESTARTED_WITHIN_S: Final = 30.0
+"""After about a minute of failed starts, supervisord would end the container."""
+_NO_SETTINGS: Final = b"# The balancer has its shipped settings.\n"
+"""It would reject an empty file."""
 
 Files = Mapping[str, bytes]
 
@@ -60,9 +65,15 @@ class Edit:
         if not changed:
             return
         write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, changed)
-        if error := _why_not_applied(balancer):
-            earlier = {name: before.get(name, b"") for name in changed if name in before or name == MAIN}
+        error = _why_not_applied(balancer)
+        must_restart = not error and _needs_restart(balancer)
+        if must_restart:
+            error = _restart_daemon(balancer)
+        if error:
+            earlier = {name: before.get(name, _NO_SETTINGS) for name in changed if name in before or name == MAIN}
             write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, earlier)
+            if must_restart:
+                _restart_daemon(balancer)
             raise CtlError(f"{balancer.name} keeps its earlier settings: {_localized(error)}")
         say(f"{balancer.name} has applied {', '.join(sorted(changed))}")
 
@@ -142,16 +153,44 @@ def _archive_of(files: Files, owner: int = 0) -> bytes:
 
 
 def _why_not_applied(balancer: Host) -> str:
-    """The daemon also judges an edit by its members, which `rosterd check` does not know."""
+    """Wait until the running daemon has done what it can. It judges by its members too, unlike `rosterd check`."""
     give_up_at = time.monotonic() + APPLIED_WITHIN_S
     while time.monotonic() < give_up_at:
         time.sleep(1)
         is_pending, _, _ = balancer.engine.execute(BALANCER, ["rosterd", "plan"])
-        _, output, _ = balancer.engine.execute(BALANCER, ["rosterd", "status", "--json"])
-        error = json.loads(output or "{}").get("blueprint", {}).get("error", "")
-        if error or not is_pending:
+        error = _status(balancer).get("blueprint", {}).get("error", "")
+        if error or not is_pending or _needs_restart(balancer):
             return str(error)
     return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see `rosterctl status`"
+
+
+def _status(balancer: Host) -> Document:
+    """Empty if the daemon does not respond."""
+    _, output, _ = balancer.engine.execute(BALANCER, ["rosterd", "status", "--json"])
+    return dict(json.loads(output or "{}"))
+
+
+def _needs_restart(balancer: Host) -> bool:
+    """The daemon reads some keys only at its start. If its own address is among them, no command reaches it."""
+    is_unreachable, output, _ = balancer.engine.execute(BALANCER, ["rosterd", "events", "--json", "--limit=1000"])
+    if is_unreachable:
+        return True
+    return any(json.loads(line)["event"] == "settings.restart_needed" for line in output.splitlines())
+
+
+def _restart_daemon(balancer: Host) -> str:
+    """Return why the daemon is not ready again; empty if it is."""
+    say(f"restarting rosterd on {balancer.name}; HAProxy goes on serving")
+    supervisorctl = ["supervisorctl", "-c", "haproxy/node/supervisord.conf"]
+    has_failed, output, errors = balancer.engine.execute(BALANCER, [*supervisorctl, "restart", "rosterd"])
+    if has_failed:
+        return f"rosterd did not restart: {output}{errors}".strip()
+    give_up_at = time.monotonic() + RESTARTED_WITHIN_S
+    while time.monotonic() < give_up_at:
+        if _status(balancer).get("ready"):
+            return _why_not_applied(balancer)
+        time.sleep(1)
+    return f"rosterd is not ready with the new ones: see `docker logs {BALANCER}` there"
 
 
 def _localized(message: str) -> str:

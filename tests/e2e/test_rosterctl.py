@@ -130,11 +130,12 @@ def test_app_that_runs_once_keeps_its_data_and_every_request(team):
 
 def test_settings_are_checked_and_never_overwritten_unasked(team):
     shop = team.shop
-    rules = '[rules.staff]\nbasic_auth_file = "/etc/rosterd/local/users"\n'
+    rules = '[rules.staff]\nbasic_auth_file = "/etc/rosterd/local/users"\n[log]\nlevel = "debug"\n'
     shop.write("rosterd/rosterd.toml", rules)
     assert "users" in shop.run("setup", 2)
     shop.run("passwd rosterd/users ada", text="secret\n")
     shop.run("setup")
+    assert team.web1.run("docker logs rosterd-balancer 2>&1").count('"daemon.started"') == 2, "for the log's level"
     shop.write("rosterd/rosterd.toml", "")
     assert "rosterd.toml" in shop.run("setup", 2)
     assert team.web1.docker("exec", "rosterd-balancer", "cat", "/etc/rosterd/local/rosterd.toml") == rules
