@@ -144,6 +144,8 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", 
 # This Python has a newer supervisord than Debian's, which starts sooner and takes less memory.
 ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.container"]
 CMD ["haproxy/supervisord.conf"]
+# It can take over the ports of a running balancer.
+LABEL org.rosterd.handover=1
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd balancer" \
@@ -215,6 +217,8 @@ COPY daemon/rosterd_node daemon/rosterd_node/
 COPY compose/__init__.py compose/registrar.py compose/rosterd-host compose/
 RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon
 ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.registrar"]
+# It has rosterd_node.hosts.upgrade.
+LABEL org.rosterd.handover=1
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd registrar" \

@@ -77,8 +77,10 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
 
     Raises:
         OSError: the path in the error cannot be written, or NODE_HOST does not resolve.
-        ValueError: LOGS_FORMAT is not known.
+        ValueError: LOGS_FORMAT is not known, or an upgrade has retired this container.
     """
+    if (Path(environ["NODE_RUN"]) / "retired").exists():
+        raise ValueError("another container has taken the place of this balancer: remove this one with `docker rm`")
     if (logs_format := environ.get("LOGS_FORMAT") or "text") not in LOGS_FORMATS:
         raise ValueError(f"LOGS_FORMAT is {logs_format!r}: write {' or '.join(LOGS_FORMATS)}")
     node = environ.get("NODE") or socket.gethostname()

@@ -53,7 +53,7 @@ class Stranger:
 
     def get(self, address: str, url: str = "shop/", port: int = 80, timeout_s: float = 5.0) -> Response:
         """Send one request to an address. `url` has the host name and the path."""
-        with self._thread() as thread:
+        with self.thread() as thread:
             return thread.submit(asyncio.run, request(port, "GET", timeout_s, address, url)).result()
 
     @contextmanager
@@ -76,7 +76,7 @@ class Stranger:
                     if stop.is_set():
                         break
 
-        with self._thread() as thread:
+        with self.thread() as thread:
             sender = thread.submit(asyncio.run, send_all())
             try:
                 yield responses
@@ -84,7 +84,8 @@ class Stranger:
                 stop.set()
             sender.result()
 
-    def _thread(self) -> ThreadPoolExecutor:
+    def thread(self) -> ThreadPoolExecutor:
+        """Return a thread whose sockets are on the stranger's network."""
         return ThreadPoolExecutor(1, initializer=self._network.enter)
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from compose import HOME
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import documented_with, failed
 from testbed.polling import until
 from tests.e2e.readme import add_host, rosterd, until_served
@@ -205,3 +206,45 @@ def test_host_is_restored_from_its_backup_and_upgraded(lab: Lab) -> None:
     assert app.run("docker inspect --format={{.Config.Image}} rosterd-agent").strip() == "other-registrar"
     assert [was == now for was, now in zip(before, app.run(started).split(), strict=True)] == [False, False, True]
     assert failed(responses) == []
+
+    start_lasting_app(app, "my-app")
+    upgrade_balancer_under_traffic(lab, new)
+    cut_the_power_during_an_upgrade(lab, new)
+
+
+def derive_image(host: Host, image: str, name: str, line: str) -> None:
+    host.run(f"echo 'FROM {image}\n{line}' | docker build --quiet --tag {name} -")
+
+
+def running_balancers(host: Host) -> list[str]:
+    return host.docker("ps", "--filter=name=rosterd-balancer", "--format={{.Names}} {{.Image}}").splitlines()
+
+
+def upgrade_balancer_under_traffic(lab: Lab, host: Host) -> None:
+    derive_image(host, "rosterd-balancer", "broken", "ENV ROSTERD_PROXY__MAXCONN=plenty")
+    derive_image(host, "rosterd-balancer", "newer", "LABEL newer=yes")
+    derive_image(host, "rosterd-registrar", "rosterd-registrar", "LABEL newer=yes")
+    with (
+        lasting_connections(lab.stranger, host.address) as lasting,
+        lab.stranger.traffic(host.address, methods=("GET", "POST")) as responses,
+    ):
+        refused = host.attempt("ROSTERD_BALANCER_IMAGE=broken ./rosterd-host up")
+        assert (refused.returncode, "plenty" in refused.stderr) == (1, True), refused.stderr
+        assert "rosterd-balancer rosterd-balancer" in running_balancers(host)
+        assert json.loads(rosterd(host, "status --json"))["ready"]
+        host.run("ROSTERD_BALANCER_IMAGE=newer ./rosterd-host up")
+    assert failed(lasting) == failed(responses) == []
+    until(lambda: running_balancers(host) == ["rosterd-balancer newer"], "the old one to end", WITHIN_S, every_s=0.3)
+
+
+def cut_the_power_during_an_upgrade(lab: Lab, host: Host) -> None:
+    derive_image(host, "rosterd-balancer", "never-ready", "ENV ROSTERD_SERF__RPC_ADDRESS=127.0.0.1:9")
+    host.run("ROSTERD_BALANCER_IMAGE=never-ready ./rosterd-host up >/dev/null 2>&1 &")
+    until(lambda: len(running_balancers(host)) == 2, "the new balancer to start", WITHIN_S, every_s=0.3)
+    host.kill()
+    host.boot()
+    until_served(lab, host, 1)
+    assert running_balancers(host) == ["rosterd-balancer newer"]
+    host.run("./rosterd-host up")
+    names = host.docker("ps", "--all", "--format={{.Names}}").split()
+    assert sorted(names) == ["rosterd-agent", "rosterd-balancer", "rosterd-registrar"]

@@ -56,7 +56,7 @@ def command_in(file: str, haproxy: HAProxyProcess) -> list[str]:
         command = command.replace(path, str(haproxy.config))
     for path in ("%(ENV_NODE_RUN)s/master.sock,mode,660", "/run/rosterd/master.sock,mode,660,group,rosterd"):
         command = command.replace(path, f"{haproxy.master_socket},mode,660")
-    words = shlex.split(command.replace("%(ENV_NODE_PYTHON)s", sys.executable))
+    words = shlex.split(command.replace("%(ENV_NODE_PYTHON)s", sys.executable).replace("%(ENV_NODE_HOME)s", str(HOME)))
     # The test may run as any user; another test checks the privileges that the file gives HAProxy.
     if "/usr/bin/setpriv" in words:
         words = words[words.index("/usr/sbin/haproxy") :]

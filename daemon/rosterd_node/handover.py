@@ -1,0 +1,242 @@
+"""`python -m rosterd_node.handover STEP`: the steps of an upgrade that run inside a balancer's container.
+
+`hosts/upgrade.py` has their order. It sends this file's text to the containers, so that one of any release since 0.4.0
+can take part. The file therefore imports only the standard library. A step that fails prints why, and exits with 1.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import re
+import select
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+READY_WITHIN_S = 120.0
+SERF_WITHIN_S = 40.0
+"""Other hosts close their ports to a balancer that has been out of the cluster for a minute."""
+STEADY_S = 1.0
+MAX_EXITS = 3
+"""The daemon's first start fails if HAProxy is slow to take the sockets, since the state directory is still locked."""
+ANSWER_WITHIN_S = 5.0
+POLL_S = 0.05
+
+_COUNT_BYTES = 4
+_MAX_DESCRIPTORS = 253
+_MAX_BYTES = 2**16
+
+
+class StepError(Exception):
+    """Its text is for the operator."""
+
+
+# --- the old balancer -------------------------------------------------------------------------------------------
+
+
+def is_serving() -> None:
+    """Fail unless HAProxy responds."""
+    _ask("show info")
+
+
+def accepts_settings() -> None:
+    """Fail if the daemon runs on its last good settings or template, since it has rejected the present ones."""
+    if error := _status().get("blueprint", {}).get("error"):
+        raise StepError(error)
+
+
+def pause() -> None:
+    """Free the state directory and the ports of the daemon and of Serf. HAProxy goes on serving."""
+    _supervisorctl("stop", "rosterd", "serf")
+
+
+def offer() -> None:
+    """Store the servers' states, and offer HAProxy's sockets until another one has them, or the offer is withdrawn."""
+    # The lock keeps the next daemon from clearing the states before its HAProxy has read them.
+    fcntl.flock(os.open(_state(), os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    (_state() / "haproxy.cfg.server-state").write_text(lasting_states(_ask("show servers state")), encoding="utf-8")
+    _offer().unlink(missing_ok=True)
+    with socket.create_server(str(_offer()), family=socket.AF_UNIX) as server:
+        server.settimeout(POLL_S)
+        _continue_in_background()
+        while _offer().exists():
+            with contextlib.suppress(OSError), server.accept()[0] as taker:
+                if _relay_sockets(taker):
+                    _offer().unlink()
+
+
+def lasting_states(servers_state: str) -> str:
+    """Leave out rosterd's own servers. The weight of `rosterd:wait` belongs to a Lua task, which does not move."""
+    return re.sub(r"(?m)^\d+ \S+ \d+ rosterd:.*\n", "", servers_state)
+
+
+def _relay_sockets(taker: socket.socket) -> bool:
+    """Relay the exchange of `haproxy -x`, and return whether sockets were taken.
+
+    The taker sends a command. It gets the number of sockets, and then batches of them, each of which it acknowledges.
+    """
+    is_taken = False
+    with (
+        contextlib.suppress(ConnectionError),  # the taker does not read the empty line that ends the response
+        _connect(_runtime_socket()) as giver,
+        socket.socket(socket.AF_UNIX) as blank,
+    ):
+        max_bytes = _COUNT_BYTES  # descriptors that were sent on together with the number would be lost
+        while readable := select.select([taker, giver], [], [], ANSWER_WITHIN_S)[0]:
+            if taker in readable:
+                if not (data := taker.recv(_MAX_BYTES)):
+                    break
+                giver.sendall(data)
+                continue
+            data, descriptors, _, _ = socket.recv_fds(giver, max_bytes, _MAX_DESCRIPTORS)
+            if not data:
+                break
+            try:
+                socket.send_fds(taker, [data], [blank.fileno() if _has_file(each) else each for each in descriptors])
+            finally:
+                for each in descriptors:
+                    os.close(each)
+            is_taken, max_bytes = is_taken or bool(descriptors), _MAX_BYTES
+    return is_taken
+
+
+def _has_file(descriptor: int) -> bool:
+    """The other container cannot see the file of such a socket, so its HAProxy has to bind one of its own."""
+    with socket.socket(fileno=os.dup(descriptor)) as listener:
+        return isinstance(listener.getsockname(), str)  # an abstract name is bytes, and an IP address a tuple
+
+
+def resume() -> None:
+    """Undo `pause` and `offer`."""
+    _offer().unlink(missing_ok=True)
+    _supervisorctl("start", "serf", "rosterd")
+
+
+def retire() -> None:
+    """Have HAProxy finish its connections as after a reload, and then end the container for good."""
+    (_run() / "retired").touch()
+    supervisord = int((_run() / "supervisord.pid").read_text(encoding="ascii"))
+    master = _supervisorctl("pid", "haproxy").strip()
+    if master.isdecimal() and int(master):
+        with contextlib.suppress(ProcessLookupError):
+            ended = os.pidfd_open(int(master))
+            os.kill(int(master), signal.SIGUSR1)
+            _continue_in_background()
+            select.select([ended], [], [])
+    os.kill(supervisord, signal.SIGTERM)
+
+
+# --- the new balancer -------------------------------------------------------------------------------------------
+
+
+def is_offered() -> None:
+    """Fail unless another container offers its sockets."""
+    _connect(_offer()).close()
+
+
+def await_ready() -> None:
+    """Wait until the daemon is ready, and still is a moment later."""
+    began_at, was_ready = time.monotonic(), False
+    earlier_exits = _exits()
+    while (waited_s := time.monotonic() - began_at) < READY_WITHIN_S:
+        if waited_s > SERF_WITHIN_S and not (_run() / "serf.json").exists():
+            raise StepError(f"its Serf agent has not started after {SERF_WITHIN_S:g} s")
+        for program, exits in (_exits() - earlier_exits).items():
+            if exits >= MAX_EXITS:
+                raise StepError(f"{program} cannot run:\n{_last_lines(program)}")
+        is_ready = _runtime_socket().exists() and bool(_status().get("ready"))
+        if was_ready and is_ready:
+            return
+        was_ready = is_ready
+        time.sleep(STEADY_S)
+    raise StepError(f"it is not ready after {READY_WITHIN_S:g} s:\n{_last_lines('rosterd')}")
+
+
+def _exits() -> Counter[str]:
+    return Counter(re.findall(r" exited: (\S+) ", _log("supervisord")))
+
+
+def _last_lines(program: str) -> str:
+    return "\n".join(dict.fromkeys(_log(program).splitlines()[-8:]))
+
+
+# --- the container ----------------------------------------------------------------------------------------------
+
+
+def _state() -> Path:
+    return Path(os.environ["NODE_STATE"])
+
+
+def _run() -> Path:
+    return Path(os.environ["NODE_RUN"])
+
+
+def _offer() -> Path:
+    return _state() / "handover.sock"
+
+
+def _runtime_socket() -> Path:
+    return Path(os.environ["ROSTERD_PROXY__RUNTIME_SOCKET"])
+
+
+def _log(program: str) -> str:
+    path = Path(os.environ["NODE_LOGS"], f"{program}.log")
+    return path.read_text(encoding="utf-8", errors="replace") if path.exists() else ""
+
+
+def _connect(path: Path) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX)
+    connection.settimeout(ANSWER_WITHIN_S)
+    connection.connect(str(path))
+    return connection
+
+
+def _ask(command: str) -> str:
+    with _connect(_runtime_socket()) as connection, connection.makefile(encoding="utf-8") as reader:
+        connection.sendall(f"{command}\n".encode())
+        return reader.read()
+
+
+def _status() -> dict[str, Any]:
+    """Return the daemon's status; empty if it does not respond."""
+    try:
+        return dict(json.loads(_output_of("rosterd", "status", "--json")))
+    except ValueError:
+        return {}
+
+
+def _supervisorctl(*arguments: str) -> str:
+    return _output_of("supervisorctl", f"--serverurl=unix://{_run()}/supervisor.sock", *arguments)
+
+
+def _output_of(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, timeout=READY_WITHIN_S, check=False).stdout  # noqa: S603
+
+
+def _continue_in_background() -> None:
+    """Report success to the caller, who waits for the end of this process and of its output."""
+    if os.fork():
+        os._exit(0)
+    nowhere = os.open(os.devnull, os.O_RDWR)
+    for descriptor in (0, 1, 2):
+        os.dup2(nowhere, descriptor)
+
+
+def main(name: str) -> None:
+    steps = (is_serving, accepts_settings, pause, offer, resume, retire, is_offered, await_ready)
+    try:
+        {step.__name__: step for step in steps}[name]()
+    except (StepError, OSError, subprocess.TimeoutExpired) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
