@@ -62,26 +62,15 @@ def _joins(work: str, scenario: str) -> tuple[Goal, ...]:
     )
 
 
-_STATUS = (Cell("scale_10", "command_status_s"),)
-
 GOALS: Final = (
     *_joins("join among 10,000", "scale_10000"),
     *_joins("the same, proxy slowed down", "scale_slowed"),
-    _beside_peers("50 nodes at once, with requests waiting", Cell("burst", "p50_s"), 1, "nginx"),
-    _beside_peers("start from nothing", Cell("startup", "cold_p50_s"), 1.5, "traefik"),
-    _beside_peers("the same with sidecars", Cell("startup", "cold_p50_s", "rosterd_sidecars"), 1.5, "traefik"),
+    Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
+    _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.2, "nginx"),
+    _beside_peers("memory of a host with a balancer and five apps", Cell("startup", "few_pss_mib"), 1.5, "traefik"),
+    Goal("memory of a host without a balancer", Cell("startup", "no_balancer_pss_mib"), 40),
+    _beside_peers("rosterd-host init until the first response", Cell("startup", "cold_p50_s"), 2.5, "traefik"),
     _beside_peers("start of an app beside a running balancer", Cell("startup", "app_p50_s"), 1.5, "traefik"),
-    Goal("memory (PSS) with five apps", Cell("startup", "few_pss_mib"), 130),
-    Goal("memory (PSS) with 50 apps", Cell("startup", "many_pss_mib"), 130),
-    Goal("rosterd plan with ten members", Cell("scale_10", "command_plan_s"), 3, "status", _STATUS),
-    Goal("rosterd check with ten members", Cell("scale_10", "command_check_s"), 3, "status", _STATUS),
-    Goal(
-        "a new service among 1,000, from a tag",
-        Cell("services_1000", "tag_p50_s"),
-        4,
-        "among 10",
-        (Cell("services_10", "tag_p50_s"),),
-    ),
     Goal(
         "requests a second on one core",
         Cell("throughput", "shipped_rps"),

@@ -10,8 +10,9 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from testbed.containers.quick_start import failed
-from tools.bench.docker_host import CAREFUL_TRAEFIK, FIRST_APP, QUICK_START, DockerHost, Setup, docker_host
+from testbed.containers.lasting import lasting_connections, start_lasting_app
+from testbed.containers.quick_start import Response, failed
+from tools.bench.docker_host import APP_IMAGE, CAREFUL_TRAEFIK, FIRST_APP, QUICK_START, DockerHost, Setup, docker_host
 from tools.bench.figures import Figures, rounded
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
 
@@ -23,14 +24,15 @@ _BEFORE_S = 0.5
 _AFTER_S = 1.5
 
 
-def _under_traffic(bench: Bench, place: DockerHost, name: str, change: Callable[[], object]) -> Figures:
-    """Make a change, which returns when it is complete, and count the requests around it."""
+def _under_traffic(bench: Bench, place: DockerHost, name: str, change: Callable[[], list[Response] | None]) -> Figures:
+    """Make a change, which returns when it is complete, and count the requests around it and its own."""
     with place.traffic(bench.of(RATE, 20)) as responses:
         time.sleep(_BEFORE_S)
         begin = time.monotonic()
-        change()
+        own = change()
         took_s = time.monotonic() - begin
         time.sleep(_AFTER_S)
+    responses += own or []
     lost = failed(responses)
     bench.log(f"{name}: {len(lost)} of {len(responses)} failed" + (f", first {lost[0]}" if lost else ""))
     posts = sum(one.method == "POST" for one in lost)
@@ -70,6 +72,19 @@ def _deploy(place: DockerHost, version: str, exit_code: int) -> None:
     place.until_served(2, place.version)
 
 
+def _prepare_upgrade(place: DockerHost) -> None:
+    start_lasting_app(place.host, f"{APP_IMAGE}:1")
+    for image in place.setup.images:
+        place.run(f"echo 'FROM {image}\nLABEL newer=yes' | docker build --quiet --tag {image} -")
+
+
+def _upgrade(place: DockerHost) -> list[Response]:
+    """Replace all of rosterd's containers, beside a slow response, a WebSocket and a kept connection."""
+    with lasting_connections(place.client, place.host.address) as outcomes:
+        place.run("./rosterd-host up")
+    return outcomes
+
+
 def _run(setup: Setup, bench: Bench) -> Results:
     with docker_host(setup, bench.log) as place:
         place.run(setup.start)
@@ -85,6 +100,8 @@ def _run(setup: Setup, bench: Bench) -> Results:
             figures |= measure("registrar_restart", partial(_restart, place, "rosterd-registrar"))
             figures |= measure("deploy", partial(_deploy, place, "1", 0))
             figures |= measure("broken", partial(_deploy, place, "broken", 1))
+            _prepare_upgrade(place)
+            figures |= measure("upgrade", partial(_upgrade, place))
         figures |= measure("balancer_restart", partial(_restart, place, setup.balancer))
     return {"containers": figures}
 
@@ -93,5 +110,5 @@ SCENARIO = Scenario(
     words=("containers",),
     results=("containers",),
     runs={"rosterd": partial(_run, QUICK_START), "traefik": partial(_run, CAREFUL_TRAEFIK)},
-    limit_s=360,
+    limit_s=420,
 )

@@ -60,6 +60,15 @@ def _memory(bench: Bench, place: DockerHost, prefix: str) -> Figures:
     }
 
 
+def _memory_without_balancer(bench: Bench, place: DockerHost) -> Figures:
+    """The balancer is stopped, and not merely left out, since it would bear a part of the shared pages."""
+    place.host.docker("stop", place.setup.balancer)
+    figures = _memory(bench, place, "no_balancer")
+    place.host.docker("start", place.setup.balancer)
+    place.until_first_response(FIRST_APP)
+    return figures
+
+
 def _rollups(place: DockerHost, containers: list[str]) -> str:
     """Return the kernel's summary of the memory of each process in these containers."""
     texts = []
@@ -89,6 +98,8 @@ def _run(setup: Setup, bench: Bench, *, with_many: bool = True) -> Results:
             time.sleep(_PAUSE_S)
             took.append(_start_apps(place, [app]))
         figures |= spread(took, 0.5, prefix="app_") | _memory(bench, place, "few")
+        if setup is QUICK_START:
+            figures |= _memory_without_balancer(bench, place)
         if with_many:
             for first in range(few, many, _AT_ONCE):
                 _start_apps(place, apps[first : first + _AT_ONCE])
