@@ -23,6 +23,7 @@ from rosterd_node.hosts import listing, tls
 
 if TYPE_CHECKING:
     from pathlib import Path
+    from ssl import SSLContext
 
     from rosterd.errors import SerfError
     from rosterd.model import Snapshot
@@ -51,6 +52,8 @@ class HostLists:
         self._snapshot: Snapshot | None = None
         self._hosts: tuple[Host, ...] = ()
         self._hosts_changed, self._lists_changed = asyncio.Event(), asyncio.Event()
+        self._contexts: dict[str, SSLContext] = {}
+        self._making_context = asyncio.Lock()
 
     def snapshot_read(self, snapshot: Snapshot) -> None:
         if snapshot == self._snapshot:
@@ -127,7 +130,7 @@ class HostLists:
         async with session.get(
             f"https://{join_endpoint(str(host.address), host.list_port)}{listing.PATH}",
             headers={"If-None-Match": etag} if etag else {},
-            ssl=tls.client_context(key),
+            ssl=await self._context_of(key),
             server_hostname=tls.server_name(key),
             allow_redirects=False,
         ) as response:
@@ -141,6 +144,13 @@ class HostLists:
                 body = whole.partial
         self._take(host, body)
         return response.headers.get("ETag", "")
+
+    async def _context_of(self, key: str) -> SSLContext:
+        """A new key takes the run of a program, which all polls share."""
+        async with self._making_context:
+            if key not in self._contexts:
+                self._contexts = {key: await asyncio.to_thread(tls.client_context, key)}
+            return self._contexts[key]
 
     def _take(self, host: Host, body: bytes) -> None:
         running, roles, is_alone = listing.decode(body), listing.roles_in(body), listing.is_from_lone_host(body)

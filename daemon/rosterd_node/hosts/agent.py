@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from rosterd_node import state_handler
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.hosts import config, firewall, listing, peers
+from rosterd_node.hosts import config, firewall, listing, peers, tls
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.dead_connections import close_dead_connections
 from rosterd_node.hosts.gossip import MEMBERS_SIGNAL, STATE_SOCKET, Gossip
@@ -166,11 +166,18 @@ class Agent:
 
     async def _check_at_intervals(self) -> None:
         while True:
+            await self._prepare_certificates()
             await asyncio.sleep(CHECK_INTERVAL_S)
             self._is_check_due = True
             self._read_keys()
             self._members_changed.set()
             self._wake.set()
+
+    async def _prepare_certificates(self) -> None:
+        """Make the certificate of each new key, so that no handshake has to wait for it."""
+        with contextlib.suppress(OSError):  # a handshake that needs it tries again, and the balancer reports a failure
+            for key in self._keys:
+                await asyncio.to_thread(tls.key_and_certificate, key)
 
     def _read_keys(self) -> Sequence[str]:
         """Return the gossip keys, and pass the one in use on to the next start of this host's balancer."""

@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 import hashlib
 import time
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from aiohttp import web
+import h11
 
 from rosterd_node.hosts import listing, tls
 from rosterd_node.hosts.readers import Readers
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Iterable
 
 HANDSHAKE_WITHIN_S = 5.0
+EXCHANGE_WITHIN_S = listing.LONG_POLL_S + 10.0
+MAX_REQUEST_BYTES = 8192
 
 
 class ListServer:
@@ -45,32 +48,71 @@ class ListServer:
 
     @contextlib.asynccontextmanager
     async def serving(self, address: str, port: int, keys: Callable[[], Iterable[str]]) -> AsyncIterator[None]:
-        app = web.Application()
-        app.router.add_get(listing.PATH, self._respond)
-        runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.1)
-        await runner.setup()
-        assert runner.server is not None  # noqa: S101  it is set up
-        server = await asyncio.get_running_loop().create_server(
-            runner.server, address, port, ssl=tls.server_context(keys), ssl_handshake_timeout=HANDSHAKE_WITHIN_S
+        exchanges: set[asyncio.Task[None]] = set()
+
+        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            task = asyncio.create_task(self._exchange(reader, writer))
+            exchanges.add(task)
+            task.add_done_callback(exchanges.discard)
+            task.add_done_callback(lambda _: writer.transport.abort())
+
+        server = await asyncio.start_server(
+            accept, address, port, ssl=tls.server_context(keys), ssl_handshake_timeout=HANDSHAKE_WITHIN_S
         )
         try:
             yield
         finally:
             server.close()
-            await runner.cleanup()
+            for task in exchanges:
+                task.cancel()
+            await asyncio.gather(*exchanges, return_exceptions=True)
 
-    async def _respond(self, request: web.Request) -> web.Response:
-        if request.remote:
-            self.readers.note(request.remote, time.monotonic())
-        known = request.headers.get("If-None-Match", "")
+    async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serve one request and close, since the next request has to prove a key that is still valid."""
+        connection = h11.Connection(h11.SERVER, MAX_REQUEST_BYTES)
+        if peer := writer.get_extra_info("peername"):
+            self.readers.note(peer[0], time.monotonic())
+        with contextlib.suppress(OSError):  # the client is gone, or too slow
+            async with asyncio.timeout(EXCHANGE_WITHIN_S):
+                try:
+                    status = await self._status_for(await _read_request(connection, reader))
+                except h11.RemoteProtocolError as error:
+                    status = HTTPStatus(error.error_status_hint)
+                writer.write(self._response(connection, status))
+                writer.close()
+                await writer.wait_closed()
+
+    async def _status_for(self, request: h11.Request) -> HTTPStatus:
+        """Wait until there is a list that the client lacks, or until the long poll is over."""
+        if request.target.partition(b"?")[0] != listing.PATH.encode():
+            return HTTPStatus.NOT_FOUND
+        if request.method != b"GET":
+            return HTTPStatus.NOT_IMPLEMENTED
+        known = dict(request.headers).get(b"if-none-match", b"").decode("latin-1")
         if not self._etag or known == self._etag:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), listing.LONG_POLL_S)
+                async with asyncio.timeout(listing.LONG_POLL_S):
+                    await self._changed.wait()
         if not self._etag:
-            response = web.Response(status=503)
-        elif known == self._etag:
-            response = web.Response(status=304)
-        else:
-            response = web.Response(body=self._body, content_type="application/json", headers={"ETag": self._etag})
-        response.force_close()  # the next request has to prove a key that is still valid
-        return response
+            return HTTPStatus.SERVICE_UNAVAILABLE
+        if known == self._etag:
+            return HTTPStatus.NOT_MODIFIED
+        return HTTPStatus.OK
+
+    def _response(self, connection: h11.Connection, status: HTTPStatus) -> bytes:
+        headers, body = [("Connection", "close")], b""
+        if status is HTTPStatus.OK:
+            headers += [("Content-Type", "application/json"), ("ETag", self._etag)]
+            body = self._body
+        if status is not HTTPStatus.NOT_MODIFIED:
+            headers.append(("Content-Length", str(len(body))))
+        head = h11.Response(status_code=status, reason=status.phrase, headers=headers)
+        return connection.send(head) + connection.send(h11.Data(body)) + connection.send(h11.EndOfMessage())
+
+
+async def _read_request(connection: h11.Connection, reader: asyncio.StreamReader) -> h11.Request:
+    while (event := connection.next_event()) is h11.NEED_DATA:
+        connection.receive_data(await reader.read(MAX_REQUEST_BYTES))
+    if not isinstance(event, h11.Request):
+        raise ConnectionResetError("the client has closed the connection without a request")
+    return event

@@ -9,22 +9,15 @@ from __future__ import annotations
 
 import base64
 import functools
+import hmac
 import os
 import ssl
-from datetime import UTC, datetime
+import subprocess
+import sys
 from typing import TYPE_CHECKING
-
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-
-_ALWAYS = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC)
-"""A wrong clock must not cut a host off. The certificate ends with its gossip key."""
 
 
 def server_name(key: str) -> str:
@@ -32,6 +25,7 @@ def server_name(key: str) -> str:
 
 
 def client_context(key: str) -> ssl.SSLContext:
+    """The first call for a key waits for a program, and raises OSError if that fails."""
     return _context(key, ssl.PROTOCOL_TLS_CLIENT)
 
 
@@ -60,22 +54,30 @@ def _strict(protocol: int) -> ssl.SSLContext:
 
 @functools.lru_cache(maxsize=16)
 def _context(key: str, protocol: int) -> ssl.SSLContext:
-    private = Ed25519PrivateKey.from_private_bytes(_derived(key, b"key"))
-    certificate = _certificate(private, server_name(key)).public_bytes(Encoding.PEM)
     context = _strict(protocol)
-    context.load_verify_locations(cadata=certificate.decode())
     # The module `ssl` reads a private key only from a file.
     with os.fdopen(os.memfd_create("rosterd-tls"), "wb", buffering=0) as file:
-        file.write(private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) + certificate)
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+        file.write(key_and_certificate(key))
+        path = f"/proc/self/fd/{file.fileno()}"
+        context.load_cert_chain(path)
+        context.load_verify_locations(path)
     return context
 
 
-def _certificate(private: Ed25519PrivateKey, name: str) -> x509.Certificate:
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    builder = x509.CertificateBuilder(subject, subject, private.public_key(), 1, *_ALWAYS)
-    return builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False).sign(private, None)
+@functools.lru_cache(maxsize=16)
+def key_and_certificate(key: str) -> bytes:
+    """Return both as PEM. Raises OSError if the program that makes them fails."""
+    command = [sys.executable, "-P", "-m", "rosterd_node.hosts.certificate", server_name(key)]
+    environ = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    seed = _derived(key, b"key")
+    done = subprocess.run(command, input=seed, env=environ, capture_output=True, check=False)  # noqa: S603  our own
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise OSError(f"cannot make the certificate of a gossip key: {reason or f'exit code {done.returncode}'}")
+    return done.stdout
 
 
 def _derived(key: str, purpose: bytes) -> bytes:
-    return HKDF(SHA256(), 32, salt=None, info=b"rosterd host list " + purpose).derive(base64.b64decode(key))
+    """Return 32 bytes by HKDF-SHA256 without a salt (RFC 5869)."""
+    extracted = hmac.digest(b"", base64.b64decode(key), "sha256")
+    return hmac.digest(extracted, b"rosterd host list " + purpose + b"\x01", "sha256")
