@@ -7,12 +7,12 @@ import queue
 import threading
 import time
 from dataclasses import asdict
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
-
-from docker.errors import APIError, DockerException, NotFound
 
 from rosterd_node.json_log import log
 from rosterd_node.registrar.containers import exposed_ports, is_stop_signal
+from rosterd_node.registrar.docker_reader import DockerReader, status_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rosterd_node.registrar.findings import Finding
 
-EVENTS = ["start", "kill", "die", "destroy", "rename", "connect", "disconnect", "health_status"]
+EVENT_FILTERS = {"event": ["start", "kill", "die", "destroy", "rename", "connect", "disconnect", "health_status"]}
 PASS_INTERVAL_S = 2.0
 DEFAULT_STOP_TIMEOUT_S = 10
 KILLED_WITHIN_S = 3.0
@@ -31,7 +31,7 @@ MAX_STOPPED = 1000
 class Engine:
     """Runs a pass after each event. `own_id` is the registrar's container."""
 
-    def __init__(self, api: docker.APIClient, own_id: str = "") -> None:
+    def __init__(self, api: DockerReader | docker.APIClient, own_id: str = "") -> None:
         self._api, self._own_id = api, own_id
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()  # unlike an Event, safe in a signal handler
         self._stopping_until: dict[str, float] = {}
@@ -40,14 +40,13 @@ class Engine:
         self._reported: Collection[Finding] = ()
         self._exit_code: int | None = None
 
-    def follow(self, one_pass: Callable[[], None]) -> int:
+    def follow(self, events: Iterable[Mapping[str, Any]], one_pass: Callable[[], None]) -> int:
         """Run passes until `stop`, or until the engine ends its events; return the exit code."""
-        events = self._api.events(decode=True, filters={"event": EVENTS})
         threading.Thread(target=self._read, args=(events,), daemon=True).start()
         while self._exit_code is None:
             try:
                 one_pass()
-            except (DockerException, OSError) as error:
+            except OSError as error:
                 log("registrar.pass_failed", "warning", reason=str(error))
             with contextlib.suppress(queue.Empty):
                 self._wake.get(timeout=PASS_INTERVAL_S)
@@ -70,11 +69,15 @@ class Engine:
         """Return the ports of its image. If that has none or is gone, those of the container, as from `expose`."""
         try:
             described = self._api.inspect_container(container)
-        except NotFound:
+        except OSError as error:
+            if status_of(error) != HTTPStatus.NOT_FOUND:
+                raise
             return ()
         try:
             image = self._api.inspect_image(described["Image"])  # type: ignore[no-untyped-call]
-        except APIError:
+        except OSError as error:
+            if status_of(error) is None:
+                raise
             image = described
         return exposed_ports(image) or exposed_ports(described)
 
@@ -102,7 +105,7 @@ class Engine:
             self.stop(1)
 
     def _note_signal(self, container: str, number: str) -> None:
-        with contextlib.suppress(DockerException, OSError):
+        with contextlib.suppress(OSError):
             config = self._api.inspect_container(container)["Config"]
             if container != self._own_id and is_stop_signal(number, config.get("StopSignal")):
                 timeout_s = max(config.get("StopTimeout") or 0, DEFAULT_STOP_TIMEOUT_S)

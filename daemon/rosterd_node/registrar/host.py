@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import signal
 import sys
 import time
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-import docker
-from docker.errors import DockerException, NotFound
-
-from rosterd_node.container import EXIT_CANNOT
 from rosterd_node.hosts import agent_client, listing
 from rosterd_node.hosts.inventory import Run
 from rosterd_node.json_log import log
@@ -20,7 +18,8 @@ from rosterd_node.registrar import findings
 from rosterd_node.registrar.admission import listable_tags, why_unreachable
 from rosterd_node.registrar.bridges import veth_of
 from rosterd_node.registrar.containers import containers_in
-from rosterd_node.registrar.engine import Engine
+from rosterd_node.registrar.docker_reader import DEFAULT_HOST, DockerReader, StatusError
+from rosterd_node.registrar.engine import EVENT_FILTERS, Engine
 from rosterd_node.registrar.findings import Finding
 from rosterd_node.registrar.intent import Intent, stopped_roles
 from rosterd_node.registrar.labels import LabelError, labels_of
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
 
     from rosterd_node.registrar.containers import Container
 
+EXIT_CANNOT = 2
 AGENT_RETRY_S = 0.1
 AGENT_STARTS_WITHIN_S = 10.0
 
@@ -52,7 +52,7 @@ class _Seen:
 class HostRegistrar:
     """Runs in the host's network, where it sees the bridges."""
 
-    def __init__(self, api: docker.APIClient) -> None:
+    def __init__(self, api: DockerReader) -> None:
         self._api, self._engine = api, Engine(api)
         self._seen: dict[object, _Seen] = {}
         self._listed: Collection[str] = ()
@@ -63,13 +63,13 @@ class HostRegistrar:
     def run(self) -> int:
         """Report until `stop`, or until the engine ends its events. The agent keeps the last report."""
         log("registrar.started")
-        return self._engine.follow(self._reconcile)
+        return self._engine.follow(self._api.events(EVENT_FILTERS), self._reconcile)
 
     def stop(self) -> None:
         self._engine.stop()
 
     def _reconcile(self) -> None:
-        containers = containers_in(self._api.containers(all=True), "", "")
+        containers = containers_in(self._api.all_containers(), "", "")
         running = {(one.id, one.endpoints): one for one in containers if one.has_network}
         self._seen = {key: seen for key, seen in self._seen.items() if key in running}
         runs: dict[str, tuple[Container, Run]] = {}
@@ -127,7 +127,9 @@ class HostRegistrar:
             run = self._run_of(container, exposed)
         except LabelError as error:
             return _Seen(None, [*found, Finding("container.rejected", "error", container.name, str(error))])
-        except NotFound:
+        except StatusError as error:
+            if error.status_code != HTTPStatus.NOT_FOUND:
+                raise
             run = None
         except _UnreachableError:
             reason = why_unreachable(container.network_mode)
@@ -166,8 +168,8 @@ class HostRegistrar:
 def main() -> int:
     """Run the registrar. The exit code is 2 if it cannot use the engine."""
     try:
-        registrar = HostRegistrar(docker.from_env().api)
-    except DockerException as error:
+        registrar = HostRegistrar(DockerReader(os.environ.get("DOCKER_HOST") or DEFAULT_HOST))
+    except OSError as error:
         log("registrar.failed", "error", reason=f"{error}: mount the socket of this engine at /var/run/docker.sock")
         return EXIT_CANNOT
     for number in (signal.SIGTERM, signal.SIGINT):

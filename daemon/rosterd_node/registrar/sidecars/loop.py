@@ -28,7 +28,7 @@ from rosterd_node.json_log import log
 from rosterd_node.membership import Member, parse_members
 from rosterd_node.registrar import findings
 from rosterd_node.registrar.containers import containers_in
-from rosterd_node.registrar.engine import Engine
+from rosterd_node.registrar.engine import EVENT_FILTERS, Engine
 from rosterd_node.registrar.findings import Finding
 from rosterd_node.registrar.labels import LabelError, labels_of, tags_of, takes_exposed_port
 from rosterd_node.registrar.sidecars.agents import HEALTH_QUERIES, MARK_LABEL
@@ -90,7 +90,7 @@ class Registrar:
     def run(self) -> int:
         """Reconcile until `stop`, or until the engine ends its events. The applications' agents go on running."""
         log("registrar.started", network=self._place.network)
-        exit_code = self._engine.follow(self._reconcile)
+        exit_code = self._engine.follow(self._api.events(decode=True, filters=EVENT_FILTERS), self._reconcile)
         self._asker.shutdown(wait=False, cancel_futures=True)
         self._pool.shutdown(cancel_futures=True)
         self._serf("leave")
