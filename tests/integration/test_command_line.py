@@ -460,14 +460,14 @@ class TestRun:
         loaded = modules_of("run", "--settings", str(tmp_path / "absent.toml"), code=3)
         assert {"rosterd.daemon", "pydantic", "structlog"} <= loaded
         assert not loaded & {"rosterd.cli.queries", "rosterd.cli.output", "rosterd.cli.dry_run"}
-        assert not loaded & {"acme", "jinja2", "rich.console"}
+        assert not loaded & {"acme", "cryptography", "jinja2"}
 
 
 @pytest.mark.parametrize("command", ["check", "plan", "render"])
 def test_dry_runs_do_not_load_large_libraries_that_they_do_not_use(command, tmp_path):
     loaded = modules_of(command, "--settings", str(tmp_path / "absent.toml"), code=3)
     assert "rosterd.cli.dry_run" in loaded
-    assert not loaded & {"aiohttp", "cryptography", "jinja2", "rich.console"}
+    assert not loaded & {"aiohttp", "cryptography", "jinja2"}
 
 
 def modules_of(*arguments: str, code: int = 0) -> frozenset[str]:

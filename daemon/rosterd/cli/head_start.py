@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -17,21 +16,9 @@ from rosterd.errors import SettingsError, TemplateError
 def render_child(settings_file: Path | None) -> Iterator[RenderChild]:
     """Start the rendering process, and give it the template. The command reads the files again, and reports errors."""
     with closing(RenderChild()) as child:
-        _import_structlog_without_rich()
         from rosterd.config.files import Sources, load_within, template_within
 
         with suppress(SettingsError, TemplateError):
             template_file = load_within(settings_file).proxy.template_file
             child.announce(template_within(Sources(settings_file, template_file)).template())
         yield child
-
-
-def _import_structlog_without_rich() -> None:
-    """Where rich is installed, structlog loads 80 modules for coloured tracebacks, which rosterd does not write."""
-    if "rich" in sys.modules:
-        return
-    sys.modules["rich"] = None  # type: ignore[assignment]  # Python's way to make an import fail
-    try:
-        import structlog  # noqa: F401
-    finally:
-        del sys.modules["rich"]
