@@ -180,7 +180,7 @@ def test_host_is_restored_from_its_backup_and_upgraded(lab: Lab) -> None:
     back_up = documented_with("docs/setups/scripts.md", "./rosterd-host backup")
     restore = documented_with("docs/setups/scripts.md", "./rosterd-host restore")
     upgrade = documented_with("docs/setups/scripts.md", "./rosterd-host up")
-    rotate = documented_with("docs/reference/hosts.md", "keys rotate")
+    rotate = documented_with("docs/reference/hosts.md", "docker exec rosterd-balancer rosterd keys rotate")
     app.run(f"./rosterd-host join {old.run('./rosterd-host init')}")
     app.run("cd shop; docker compose up -d")
     until_served(lab, old, 1)
