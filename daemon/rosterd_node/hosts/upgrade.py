@@ -17,7 +17,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
@@ -126,7 +126,7 @@ def _run(container: Container, step: Callable[[], None]) -> None:
         output = b"its container has ended"
         with contextlib.suppress(APIError):  # not every log driver can be read
             output += b":\n" + container.logs(tail=8)
-    raise StepError(output.decode(errors="replace").strip())
+    raise StepError(cast("bytes", output).decode(errors="replace").strip())
 
 
 def _passes(container: Container, step: Callable[[], None]) -> bool:
@@ -145,7 +145,7 @@ def _find(engine: docker.DockerClient, name: str) -> Container | None:
 
 
 def _set_restart(container: Container, policy: str) -> None:
-    container.update(restart_policy={"Name": policy})
+    container.update(restart_policy={"Name": policy})  # type: ignore[arg-type]  # the stubs lack these policies
 
 
 def _say(text: str) -> None:
