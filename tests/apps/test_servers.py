@@ -265,14 +265,18 @@ def test_sni_follows_the_host_for_a_server_with_several_sites(site):
     pem.write_bytes(ca.issue(names[0], also=names[1:]).bundle)
     (site.directory / "sites-ca.pem").write_bytes(ca.pem)
     misdirected = "if ($ssl_server_name != $host) { return 421; }"
-    server = nginx_with_tls(site, misdirected + " location /sni { return 200 $ssl_server_name; }", pem)
+    checks = site.directory / "checks.log"
+    location = f"location /sni {{ access_log {checks} combined if=$http_user_agent; return 200 $ssl_server_name; }}"
+    server = nginx_with_tls(site, f"{misdirected} {location}", pem)
     tls = {"ca_file": str(site.directory / "sites-ca.pem"), "name": names[0], "sni": "host"}
-    check = {"path": "/sni", "interval_s": 0.1}
+    check = {"path": "/sni"}  # the usual interval, since HAProxy gives the handshake of a check no longer than that
     balancer = site.start({"hosts": [*names, "c.example.org"], "server_tls": tls, "check": check})
     reloads, node = site.reloads, site.join(server)
     assert site.reloads == reloads
     assert [balancer.get(f"{name.upper()}.:80", "/sni")[1] for name in names * 2] == names * 2
     assert balancer.get("c.example.org", "/sni")[0] == 503, "the certificate lacks this name"
+    checks.write_text("")
+    balancer.until(lambda: len(checks.read_text().splitlines()) >= 2, "health checks after these requests")
     assert statistics(balancer.haproxy)[node.name]["chkdown"] == "0"
 
 
