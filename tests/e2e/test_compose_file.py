@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from compose.containers.engine import PROJECT_LABEL, Engine, owned_by
+from compose.containers.engine import PROJECT_LABEL, Engine, output_of, owned_by
 from demo.containers import HOST
 from demo.waiting import ask_until
 from testbed.containers.quick_start import (
@@ -27,6 +27,7 @@ from testbed.containers.quick_start import (
     failed,
     request,
 )
+from tests.e2e.stops import assert_balancer_lost_nothing
 
 OF_A_BUSY_MACHINE = re.compile(r'"loop\.lagged"|"memberlist: ')
 
@@ -95,7 +96,7 @@ async def test_further_services_and_projects_need_no_new_balancer(
     await shop.compose("up", "-d")
     await shop.until_served(1, "1")
     balancer = await shop.compose("ps", "-q", "balancer")
-    async with shop.traffic(rate=20) as responses:
+    async with shop.traffic() as responses:
         api = {"image": f"{image}:2", "labels": ["rosterd.hosts=shop", "rosterd.paths=/api"]}
         (shop.folder / "compose.override.yaml").write_text(json.dumps({"services": {"api": api}}))
         await shop.compose("up", "-d")
@@ -137,7 +138,7 @@ async def test_further_services_and_projects_need_no_new_balancer(
     assert "config.candidate_rejected" in await logs(shop, "balancer")
 
 
-async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart, image: str) -> None:
+async def test_containers_come_and_go_and_the_balancer_loses_no_request(shop: QuickStart, image: str) -> None:
     await shop.up(1)
     await shop.until_served(1, "1")
     async with shop.traffic() as responses:
@@ -158,7 +159,8 @@ async def test_containers_come_and_go_without_a_failed_request(shop: QuickStart,
         await shop.run("docker", "start", first, registrar)
         await shop.until_served(2, "2")
         assert await shop.run("docker", "inspect", "--format={{.State.StartedAt}}", kept) == started_at
-    assert failed(responses) == []
+    (balancer,) = await shop.containers("balancer")
+    assert_balancer_lost_nothing(responses, "shop", lambda: output_of("logs", balancer, deadline_s=WITHIN_S))
 
     # A killed container cannot leave. Without the registrar's announcement its member would be `failed`.
     await shop.run("docker", "kill", first)

@@ -20,6 +20,7 @@ from testbed.polling import until
 from tests.compat.releases import FIFTH
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
 from tests.e2e.readme import PYTHON, containers, rosterd, until_served, write_project
+from tests.e2e.stops import assert_balancer_lost_nothing
 
 pytestmark = needs_lab
 
@@ -59,7 +60,7 @@ def test_sites_are_added_beside_the_first_app(lab: Lab, web: Host) -> None:
     until(lambda: ("unknown", '/"\\', 404) in logged_requests(), "the access log", every_s=0.3)
 
 
-def test_containers_come_and_go_without_a_failed_request(lab: Lab, web: Host) -> None:
+def test_containers_come_and_go_and_the_balancer_loses_no_request(lab: Lab, web: Host) -> None:
     write_project(web, "wiki", {"app": app("wiki")})
     web.run("cd wiki; docker compose up -d")
     until_served(lab, web, 1, "wiki")
@@ -76,7 +77,7 @@ def test_containers_come_and_go_without_a_failed_request(lab: Lab, web: Host) ->
         until_served(lab, web, 3, "wiki")
         web.docker("stop", second)
         until_served(lab, web, 2, "wiki")
-    assert failed(responses) == []
+    assert_balancer_lost_nothing(responses, "wiki", lambda: web.docker("logs", "rosterd-balancer"))
 
 
 def test_deploy(lab: Lab, web: Host) -> None:
