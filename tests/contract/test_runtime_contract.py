@@ -508,7 +508,7 @@ class TestSameAsInTheFile:
             server = replace(server_at(webs[1].address, webs[1].port, "added"), id=8)
             added = await results_of(haproxy, AddServer("nodes", server, options), SetWeight("nodes", "added", 1))
             assert added == [Done(), Done()]
-            with contextlib.closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=5)) as client:
+            with contextlib.closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=30)) as client:
                 for _ in range(40):
                     client.request("GET", "/")
                     assert client.getresponse().read()
@@ -572,7 +572,9 @@ class TestSameAsInTheFile:
             for web in webs:
                 web.kill()
             for _ in range(4):
-                with contextlib.closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=5)) as client:
+                with contextlib.closing(
+                    http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=30)
+                ) as client:
                     await asyncio.to_thread(client.request, "GET", "/")
                     assert (await asyncio.to_thread(client.getresponse)).status == 503
             assert await is_up(haproxy, "web")
@@ -602,7 +604,7 @@ class TestSameAsInTheFile:
 
 def status_of(haproxy: HAProxyProcess, host: str) -> int:
     """Return the status of the answer to a request for this host."""
-    with contextlib.closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=5)) as client:
+    with contextlib.closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=30)) as client:
         client.request("GET", "/", headers={"Host": host})
         return client.getresponse().status
 

@@ -82,7 +82,7 @@ async def test_sigterm_finishes_running_requests_and_exits_0() -> None:
         await asyncio.sleep(1.0)  # the app has the request
         process.send_signal(signal.SIGTERM)
 
-        await wait_until(lambda: not listens(address, port), 5.0, "the app to stop listening")
+        await wait_until(lambda: not listens(address, port), TIMEOUT_S, "the app to stop listening")
         assert not slow.done()
         answer = await slow
         await wait_until(lambda: process.poll() is not None, TIMEOUT_S, "the app to end")

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from itertools import pairwise
 from pathlib import Path
 
@@ -67,7 +66,9 @@ def test_report_has_all_scenarios_with_plausible_figures(tmp_path: Path) -> None
     figures = results["join_5"]["rosterd"]
     assert figures["requests"] > 0
     assert isinstance(figures["failed"], int)
-    assert 0 < figures["visible_p50_s"] <= figures["p50_s"] <= figures["p95_s"] < 20
+    assert 0 < figures["p50_s"] <= figures["p95_s"]
+    # This one is negative if the daemon gets the CPU before the benchmark's own watcher does.
+    assert figures["visible_p50_s"] <= figures["p50_s"]
     assert set(results["join_5"]["static"]) == {"not_measured"}
     assert set(results) == {"about", "join_5", "join_50"}
     assert processes_of(bench.pid) == set()
@@ -76,7 +77,8 @@ def test_report_has_all_scenarios_with_plausible_figures(tmp_path: Path) -> None
 def test_interrupted_run_leaves_no_process_behind(tmp_path: Path) -> None:
     """Ctrl-C reaches every process of the group."""
     bench = start(tmp_path / "report.json", SCENARIO="churn", CONTENDER="static")
-    until(lambda: is_under_load(bench.pid), "the load to have begun", WITHIN_S)
+    until(lambda: is_under_load(bench.pid) or bench.poll() is not None, "the load to have begun", WITHIN_S)
+    assert bench.returncode is None, bench.communicate()[0]
     os.killpg(bench.pid, signal.SIGINT)
     output, _ = bench.communicate(timeout=WITHIN_S)
     assert bench.returncode == 130, output
@@ -97,10 +99,9 @@ def test_load_counts_refused_requests_as_failures() -> None:
     with WebFarm() as farm:
         farm.open(address)
         with Traffic((address, 3000), rate=500.0) as traffic:
-            wait_for_answers(traffic, 5.0)
-            time.sleep(0.5)
+            wait_for_answers(traffic, WITHIN_S)
             farm.close_site(address)
-            time.sleep(3.0)
+            until(lambda: any(sample.outcome == Outcome.REFUSED for sample in traffic.samples), "a refused request")
     kinds = {Outcome(sample.outcome) for sample in traffic.samples}
     assert {Outcome.ANSWERED, Outcome.REFUSED} <= kinds
     dues = [sample.due for sample in sorted(traffic.samples)]

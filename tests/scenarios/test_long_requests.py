@@ -84,14 +84,14 @@ def test_reload_at_the_limit_ends_the_oldest_worker_alone(balancer: Balancer) ->
             balancer.wait_converged()
             websockets.append(stack.enter_context(LongRequest.websocket(*where, LIVE)))
             reload(balancer, number)
-        balancer.until(lambda: len(balancer.haproxy.workers()) == 3, "the end of the oldest worker", 10)
+        balancer.until(lambda: len(balancer.haproxy.workers()) == 3, "the end of the oldest worker")
         assert [each.is_open() for each in websockets] == [False, True, True]
         assert len(balancer.daemon.events("old_worker.ended")) == 1
         assert "mworker-max-reloads" not in balancer.haproxy.config.read_text(encoding="utf-8")
 
         websockets[2].close()  # below the limit, the number of reloads ends no worker
         for number in range(3, 6):
-            balancer.until(lambda: len(balancer.haproxy.workers()) == 2, "one old worker", 10)
+            balancer.until(lambda: len(balancer.haproxy.workers()) == 2, "one old worker")
             reload(balancer, number)
         assert websockets[1].is_open()
     assert balancer.daemon.events("reload.postponed") == []

@@ -147,6 +147,11 @@ async def test_restarted_node_has_the_tags_that_were_set_at_run_time(cluster: Lo
     node, witness = cluster.add_web(), cluster.add_web()
     await wait_for_members(cluster, witness, {"web1": "alive", "web2": "alive"})
     await cluster.set_tags(node, {"state": "drain"})
+
+    async def first_incarnation_drains() -> bool:
+        return await _states(cluster, witness) == ["drain"]
+
+    await ask_until(first_incarnation_drains, TIMEOUT_S, "gossip to spread the tag, which a killed agent cannot do")
     cluster.kill(node)
     assert not cluster.is_running(node)
 

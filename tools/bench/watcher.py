@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 STATS_EVERY_S = 0.002
 MEMBERS_EVERY_S = 0.5
-_ANSWER_S = 5.0
+_ANSWER_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
