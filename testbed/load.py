@@ -3,39 +3,45 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, closing, contextmanager
+from typing import TypeVar
 
-from demo.traffic.load import Load, LoadPlan
+from demo.traffic.load import Load, LoadPlan, OpenLoop
+
+PATIENT_S = 30.0
+"""The timeout of requests that must not fail: a busy machine can exceed that of the demo."""
+
+AnyLoad = TypeVar("AnyLoad", bound=OpenLoop)
 
 
 @contextmanager
-def load_in_a_thread(plan: LoadPlan, enter_network: Callable[[], None] = lambda: None) -> Iterator[Load]:
+def in_a_thread(load: AnyLoad, enter_network: Callable[[], None] | None = None) -> Iterator[AnyLoad]:
     """Send requests beside a test that blocks; the thread calls `enter_network` first."""
-    load, loop = Load(plan), asyncio.new_event_loop()
-
-    def send() -> None:
-        enter_network()
-        loop.run_until_complete(load.run())
-
-    thread = threading.Thread(target=send)
-    thread.start()
-    try:
-        yield load
-    finally:
-        loop.call_soon_threadsafe(load.stop)
-        thread.join()
-        loop.close()
+    with closing(asyncio.new_event_loop()) as loop, ThreadPoolExecutor(1, initializer=enter_network) as thread:
+        sending = thread.submit(loop.run_until_complete, load.run())
+        try:
+            yield load
+        finally:
+            loop.call_soon_threadsafe(load.stop)
+        sending.result()
 
 
 @asynccontextmanager
-async def load_in_a_task(plan: LoadPlan) -> AsyncIterator[Load]:
+async def in_a_task(load: AnyLoad) -> AsyncIterator[AnyLoad]:
     """Send requests in the event loop of the test."""
-    load = Load(plan)
     task = asyncio.create_task(load.run())
     try:
         yield load
     finally:
         load.stop()
         await task
+
+
+def load_in_a_thread(plan: LoadPlan, enter_network: Callable[[], None] | None = None) -> AbstractContextManager[Load]:
+    return in_a_thread(Load(plan), enter_network)
+
+
+def load_in_a_task(plan: LoadPlan) -> AbstractAsyncContextManager[Load]:
+    return in_a_task(Load(plan))

@@ -16,6 +16,7 @@ Times are seconds of the event loop's clock, the monotonic one.
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections import deque
 from dataclasses import dataclass
 from enum import Enum
@@ -83,13 +84,11 @@ class LoadPlan:
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class Load:
-    """Sends requests from `run` until it is stopped or a bound is reached; `samples` grows meanwhile."""
+class OpenLoop(ABC):
+    """Begins each request when it is due, from `run` until it is stopped or a bound is reached."""
 
     def __init__(self, plan: LoadPlan) -> None:
-        self.samples: list[Sample] = []
         self.plan = plan
-        self._idle: deque[_Connection] = deque()
         self._in_flight: set[asyncio.Task[None]] = set()
         self._stopping = asyncio.Event()
 
@@ -135,13 +134,31 @@ class Load:
             return
 
     def _send(self, number: int) -> None:
-        path = self.plan.path.replace("{number}", str(number))
-        task = asyncio.create_task(self._one(path, kept=number % 2 == 0))
+        task = asyncio.create_task(self._one(number))
         self._in_flight.add(task)
         task.add_done_callback(self._in_flight.discard)
 
-    async def _one(self, path: str, *, kept: bool) -> None:
-        """Send one request, and record its sample."""
+    @abstractmethod
+    async def _one(self, number: int) -> None:
+        """Send one request, and record its outcome within the plan's timeout."""
+
+    async def _close(self) -> None:
+        for task in self._in_flight:
+            task.cancel()
+        await asyncio.gather(*self._in_flight, return_exceptions=True)
+
+
+class Load(OpenLoop):
+    """GET requests, every second one on a kept connection; `samples` grows as they end."""
+
+    def __init__(self, plan: LoadPlan) -> None:
+        super().__init__(plan)
+        self.samples: list[Sample] = []
+        self._idle: deque[_Connection] = deque()
+
+    async def _one(self, number: int) -> None:
+        path = self.plan.path.replace("{number}", str(number))
+        kept = number % 2 == 0
         clock = asyncio.get_running_loop().time
         sent = clock()
         answer: Answer | None = None
@@ -202,9 +219,7 @@ class Load:
         return await asyncio.open_connection(self.plan.address, self.plan.port, limit=LARGEST_ANSWER)
 
     async def _close(self) -> None:
-        for task in self._in_flight:
-            task.cancel()
-        await asyncio.gather(*self._in_flight, return_exceptions=True)
+        await super()._close()
         while self._idle:
             self._idle.popleft()[1].close()
         await asyncio.sleep(0)  # the transports end before the event loop does

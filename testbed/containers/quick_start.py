@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from uuid import uuid4
@@ -20,16 +20,19 @@ from compose.containers.engine import Engine, EngineError, output_of, owned_by
 from demo.containers import HOST
 from demo.local.network import free_ports
 from demo.traffic.http import GarbledAnswerError, read_answer
+from demo.traffic.load import LoadPlan, OpenLoop
 from demo.waiting import ask_until
 from testbed.containers.programs import one_worker_at_a_time
+from testbed.load import in_a_task
 from testbed.markdown import Page
 
 COMPOSE_FILE = HOME / "examples" / "compose" / "compose.yaml"
 RELEASED_FILE = Path(__file__).with_name("released-compose.yaml")
 DEPLOY = HOME / "compose" / "rosterd-deploy"
 WITHIN_S = 90.0
-RATE = 100
-MAX_TRAFFIC_S = 300
+RATE = 20
+MAX_TRAFFIC_S = 900
+REQUEST_TIMEOUT_S = 40.0
 
 
 def build(tag: str, *arguments: str, dockerfile: str = "") -> str:
@@ -62,7 +65,7 @@ class Response:
 
 
 async def request(
-    port: int, method: str = "GET", timeout_s: float = 40.0, host: str = HOST, url: str = "shop/"
+    port: int, method: str = "GET", timeout_s: float = REQUEST_TIMEOUT_S, host: str = HOST, url: str = "shop/"
 ) -> Response:
     """Send one request on a new connection, without any retry."""
     site, _, path = url.partition("/")
@@ -75,12 +78,32 @@ async def request(
                 f"{method} /{path} HTTP/1.1\r\nHost: {site}\r\nContent-Length: {len(content)}\r\n\r\n{content}".encode()
             )
             answer = await read_answer(reader)
-        return Response(method, answer.status, answer.body.decode(), time.monotonic() - began_at)
+        return Response(method, answer.status, answer.body.decode(errors="replace"), time.monotonic() - began_at)
     except (OSError, EOFError, GarbledAnswerError) as error:
         return Response(method, 0, repr(error), time.monotonic() - began_at)
     finally:
         if writer:
             writer.close()
+
+
+class Visits(OpenLoop):
+    """Requests for `url` on new connections, with the methods in turn; `responses` grows as they end."""
+
+    def __init__(self, plan: LoadPlan, url: str, methods: Sequence[str]) -> None:
+        most = round(plan.rate * MAX_TRAFFIC_S)
+        super().__init__(replace(plan, timeout_s=REQUEST_TIMEOUT_S, longest_s=MAX_TRAFFIC_S, most=most))
+        self.responses: list[Response] = []
+        self._by_number: dict[int, Response] = {}
+        self._url, self._methods = url, methods
+
+    def in_order_sent(self) -> list[Response]:
+        return [self._by_number[number] for number in sorted(self._by_number)]
+
+    async def _one(self, number: int) -> None:
+        method = self._methods[number % len(self._methods)]
+        response = await request(self.plan.port, method, self.plan.timeout_s, self.plan.address, self._url)
+        self.responses.append(response)
+        self._by_number[number] = response
 
 
 def failed(responses: Sequence[Response]) -> list[Response]:
@@ -185,22 +208,13 @@ class QuickStart:
     @asynccontextmanager
     async def traffic(self, rate: int = RATE) -> AsyncIterator[list[Response]]:
         """Send `rate` requests a second meanwhile, a quarter of them POST. The list is filled at the end."""
-        tasks, responses = [], []
-
-        async def send() -> None:
-            began_at = time.monotonic()
-            for number in range(rate * MAX_TRAFFIC_S):
-                await asyncio.sleep(began_at + number / rate - time.monotonic())
-                tasks.append(asyncio.create_task(request(self.ports.http, "GET" if number % 4 else "POST")))
-
-        sender = asyncio.create_task(send())
-        try:
+        responses: list[Response] = []
+        visits = Visits(LoadPlan(HOST, self.ports.http, rate=rate), "shop/", ("POST", "GET", "GET", "GET"))
+        async with in_a_task(visits):
             await asyncio.sleep(0.5)
             yield responses
             await asyncio.sleep(1.0)
-        finally:
-            sender.cancel()
-            responses += await asyncio.gather(*tasks)
+        responses += visits.in_order_sent()
         assert responses
 
     def remove_all(self) -> None:

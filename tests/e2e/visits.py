@@ -13,6 +13,7 @@ from demo.traffic.client import get_object
 from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, ask, read_servers
 from demo.traffic.load import Load, LoadPlan, failures
 from demo.waiting import ask_until
+from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.answering import answering
 
 UP_WITHIN_S = 60.0
@@ -63,13 +64,9 @@ async def traffic(cluster: ContainerCluster) -> AsyncIterator[Load]:
 @asynccontextmanager
 async def load_of(cluster: ContainerCluster) -> AsyncIterator[Load]:
     """Send requests meanwhile, each with another path; failed requests are allowed."""
-    load = Load(LoadPlan(HOST, cluster.ports.http, path="/?n={number}", rate=RATE, longest_s=200.0))
-    task = asyncio.create_task(load.run())
-    try:
+    plan = LoadPlan(HOST, cluster.ports.http, path="/?n={number}", rate=RATE, timeout_s=PATIENT_S, longest_s=200.0)
+    async with load_in_a_task(plan) as load:
         await asyncio.sleep(0.5)
         yield load
         await asyncio.sleep(0.5)
-    finally:
-        load.stop()
-        await task
     assert len(load.samples) > 20

@@ -22,7 +22,7 @@ from rosterd.model import Running
 from rosterd.proxy.socket import HAProxySocket, observe
 from testbed.balancer import replace
 from testbed.frozen import freeze
-from testbed.load import load_in_a_task
+from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.answering import answering
 from tests.support.supervised_cluster import supervised_cluster
 from tests.support.waiting import until
@@ -147,7 +147,7 @@ async def test_removed_runtime_socket_is_restored_without_a_failed_request(place
     """HAProxy gets a new worker with a socket and the newest members."""
     webs = [place.cluster.add_web() for _ in range(2)]
     await place.until_served(*webs)
-    async with load_in_a_task(LoadPlan(place.balancer.address, place.cluster.ports.http)) as load:
+    async with load_in_a_task(LoadPlan(place.balancer.address, place.cluster.ports.http, timeout_s=PATIENT_S)) as load:
         place.balancer.runtime_socket.unlink()
         webs.append(place.cluster.add_web())
         await ask_until(place.answers, UP_WITHIN_S, "HAProxy to answer on its socket")

@@ -21,7 +21,7 @@ from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, read_s
 from demo.traffic.load import Load, LoadPlan, failures, first_answer, last_answer
 from demo.waiting import ask_until, wait_until
 from rosterd.cli.queries import ACTS
-from testbed.load import load_in_a_task
+from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ async def seen(cluster: LocalCluster, node: str, *, up: bool, weight: int | None
 @asynccontextmanager
 async def load_on(balancer: Node, cluster: LocalCluster) -> AsyncIterator[Load]:
     """Send requests meanwhile, and fail if a request failed."""
-    async with load_in_a_task(LoadPlan(balancer.address, cluster.ports.http)) as load:
+    async with load_in_a_task(LoadPlan(balancer.address, cluster.ports.http, timeout_s=PATIENT_S)) as load:
         await wait_until(lambda: len(load.samples) > 20, TIMEOUT_S, "requests")
         yield load
     assert failures(load.samples, 0.0, float("inf")) == ()

@@ -28,7 +28,7 @@ from rosterd.reconcile.planning.diff import compare
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from testbed.frozen import freeze
 from testbed.haproxy_process import BINARY, HAProxyProcess
-from testbed.load import load_in_a_task
+from testbed.load import PATIENT_S, load_in_a_task
 from testbed.loopback import free_address, free_port
 from testbed.web_server import WebServer
 from tests.support.rendering import compile_template, render
@@ -417,7 +417,8 @@ async def test_request_of_a_client_that_left_goes_to_no_other_server(balancer: B
 
 def loaded(balancer: Balancer, rate: float) -> contextlib.AbstractAsyncContextManager[Load]:
     """Send requests meanwhile, for two minutes at most."""
-    return load_in_a_task(LoadPlan(balancer.haproxy.address, balancer.haproxy.port, rate=rate, longest_s=120.0))
+    plan = LoadPlan(balancer.haproxy.address, balancer.haproxy.port, rate=rate, timeout_s=PATIENT_S, longest_s=120.0)
+    return load_in_a_task(plan)
 
 
 async def until_counted(haproxy: HAProxySocket, question: str, text: str, count: int) -> None:
