@@ -1,5 +1,6 @@
 """With `wait_for_server_s` or `proxy.last_server_grace_s`, requests wait for a server instead of getting 503."""
 
+import csv
 import http.client
 import socket
 import time
@@ -72,6 +73,29 @@ def test_bounded_number_of_requests_waits_across_a_reload_for_the_first_server(b
     balancer.write_settings({"proxy": {"client_timeout_s": 77}})
     balancer.wait_other_worker(worker)
     balancer.until(lambda: balancer.haproxy.ask("show sess").count(IN_WAIT) == 4, "the new worker to have them")
+    balancer.add_web()
+    assert [each.result() for each in requests] == [200] * 4
+
+
+def test_surplus_requests_take_no_second_connection_and_a_free_place_is_used_again(balancer, clients):
+    def connections():
+        rows = csv.DictReader(balancer.haproxy.ask("show stat").removeprefix("# ").splitlines())
+        return next(row["conn_tot"] for row in rows if row["pxname"] == "rosterd:h1:wait")
+
+    def is_refused_directly():
+        before = connections()
+        assert send(balancer, "GET") == 503
+        return connections() == before
+
+    requests = clients("GET", "POST", "GET")
+    with socket.create_connection((balancer.address, balancer.haproxy.port), 30) as client:
+        client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        balancer.wait_held(4)
+        balancer.until(lambda: is_refused_directly() or is_refused_directly(), "HAProxy itself to refuse a request")
+    balancer.wait_held(3)
+    balancer.until(lambda: balancer.running_server(WAIT_SERVER).weight, "requests to be admitted again")
+    requests += clients("POST")
+    balancer.wait_held(4)
     balancer.add_web()
     assert [each.result() for each in requests] == [200] * 4
 

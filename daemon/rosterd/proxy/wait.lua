@@ -19,6 +19,7 @@ local RETRIED_WITHIN_MS = 6000
 local polls = {}
 local last_wakes = {}
 local outages = {}
+local full = {}
 local has_polled = false
 
 local function now_ms()
@@ -92,6 +93,25 @@ local function stop_holding(backends)
     end
 end
 
+-- A surplus request that comes here costs a second connection and a run of Lua. For up to RESTORE_MS, HAProxy itself
+-- refuses those that follow. A server that returns meanwhile gets them at once.
+local function refuse_more(backend)
+    local server = not full[backend] and wait_server(backend)
+    if server then
+        server:set_weight("0")
+        full[backend] = true
+    end
+end
+
+local function admit_more(backend)
+    local server = full[backend] and wait_server(backend)
+    full[backend] = nil
+    local has_stopped = outages[backend] and outages[backend].has_stopped
+    if server and not has_stopped then
+        server:set_weight("1")
+    end
+end
+
 -- The frontend takes a canary's backup server for a usable one. It stays until the requests under way have been retried.
 local function note_empty_canary(canary)
     if now_ms() >= outage_of({ canary }).since + RETRIED_WITHIN_MS then
@@ -104,6 +124,9 @@ local function end_outages()
         local had_polled = has_polled
         has_polled = false
         core.msleep(RESTORE_MS)
+        while next(full) do
+            admit_more(next(full))
+        end
         -- Lua's garbage keeps a removed backend, whose name HAProxy then refuses to use again.
         if had_polled and not has_polled and not next(outages) then
             collectgarbage()
@@ -145,9 +168,11 @@ local function holding(on_outage)
         -- After a reload only the new worker gets new servers. The backup server leads the request there.
         local found = first_up(backends, read) or txn.sf:stopping() == "1" and backend
         if found then
+            admit_more(backend)
             return let_go(txn, found)
         end
         if txn:get_var("txn.is_surplus") or polls[backend].is_gone then
+            refuse_more(backend)
             return act.CONTINUE
         end
         txn:set_var("txn.waits_since", since or now_ms())
