@@ -142,6 +142,9 @@ def _interrupt(_number: int, _frame: FrameType | None) -> NoReturn:
 
 
 if __name__ == "__main__":
+    if sys.argv[1:]:
+        Console(stderr=True).print("bench: takes no arguments; tools/bench/options.py lists its variables")
+        sys.exit(2)
     # The handlers are set explicitly, because a script may have started the benchmark with SIGINT ignored.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _interrupt)
