@@ -19,7 +19,7 @@ from typing import cast
 from rosterd.errors import ProxyUnreachable
 from rosterd.model import Action, Running
 from rosterd.proxy.runtime_api import worker as replies
-from rosterd.proxy.runtime_api.actions import Result, batch, lines_of, result_of, split_replies
+from rosterd.proxy.runtime_api.actions import Result, batch, commands_of, result_of, split_replies
 from rosterd.proxy.runtime_api.worker import PartialQuery
 from rosterd.system.event_loop import in_thread
 
@@ -173,15 +173,13 @@ async def carry_out(
     That is read with the partial query `some`, or else with the full query `then`. Raises `ProxyUnreachable` or
     `ProxyGarbled`: any number of the actions may have run.
     """
-    lines = [lines_of(action) for action in actions]
-    commands = [line for action_lines in lines for line in action_lines]
+    commands = list(commands_of(actions))
     queries = (some.question if some else then).split(";")
-    response = await socket.ask_batch([*commands, *queries])
-    responses = iter(response[: len(commands)])
-    results = tuple(
-        result_of(action, [next(responses) for _ in action_lines])
-        for action, action_lines in zip(actions, lines, strict=True)
-    )
+    response = await socket.ask_batch([line for _, line in commands] + queries)
+    replies_by_action: list[list[str]] = [[] for _ in actions]
+    for (position, _), reply in zip(commands, response, strict=False):
+        replies_by_action[position].append(reply)
+    results = tuple(map(result_of, actions, replies_by_action))
     text = "".join(f"{reply}\n\n" for reply in response[len(commands) :])
     if some is None:
         return results, await parsed(text)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Literal, TypeAlias
 
 from rosterd.errors import ProxyGarbled
@@ -102,6 +103,22 @@ def lines_of(action: Action) -> tuple[str, ...]:
     if isinstance(action, HostChange | AddBackend | RemoveBackend):
         return tuple(_of_service(action))
     return _of_server(action, label)
+
+
+def commands_of(actions: Sequence[Action]) -> Iterator[tuple[int, str]]:
+    """Yield the commands in the order of sending, each with the position of its action.
+
+    Servers that are added in a row get their weights together, at the end. HAProxy runs one command in each turn of its
+    event loop, and the turns become long once a first server lets the waiting requests in.
+    """
+    for _, row in groupby(enumerate(actions), key=lambda item: isinstance(item[1], AddServer)):
+        weights = []
+        for position, action in row:
+            lines = list(lines_of(action))
+            if isinstance(action, AddServer) and lines[-1] == _weight_line(action):
+                weights.append((position, lines.pop()))
+            yield from ((position, line) for line in lines)
+        yield from weights
 
 
 def _of_server(action: ServerChange, label: str) -> tuple[str, ...]:
@@ -197,7 +214,11 @@ def _addition(action: AddServer, label: str) -> Iterator[str]:
         yield _line("enable", "health", label)
     # An agent sets the weight at once. So it is enabled later, together with the weight.
     if is_stopping and server.weight > 0:
-        yield _line("set", "server", label, "weight", str(server.weight))
+        yield _weight_line(action)
+
+
+def _weight_line(action: AddServer) -> str:
+    return _line("set", "server", f"{action.service}/{action.name}", "weight", str(action.server.weight))
 
 
 BATCH_END = "quit"

@@ -35,6 +35,7 @@ from rosterd.proxy.runtime_api.actions import (
     Rejected,
     Result,
     batch,
+    commands_of,
     lines_of,
     result_of,
     split_replies,
@@ -230,3 +231,16 @@ def test_no_option_or_name_can_add_another_command(options: list[str], name: str
         assert len(line.split(" ")) <= MAX_WORDS
         assert not set(line) & set(";\n\r\\\"'#<\0\t")
         assert line.isascii()
+
+
+def test_servers_added_in_a_row_get_their_weights_together_and_before_the_next_action():
+    additions = [AddServer("nodes", replace(WEB, name=name), ("check",)) for name in "ab"]
+    actions = [*additions, SetWeight("nodes", "old", 0)]
+    commands = list(commands_of(actions))
+    assert commands[-3:] == [
+        (0, "set server nodes/a weight 100"),
+        (1, "set server nodes/b weight 100"),
+        (2, "set server nodes/old weight 0"),
+    ]
+    for position, action in enumerate(actions):
+        assert tuple(line for owner, line in commands if owner == position) == lines_of(action)
