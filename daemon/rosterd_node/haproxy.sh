@@ -16,11 +16,14 @@ stop_timer() {
     timeout $stop_within_s tail -f --pid=$haproxy /dev/null || kill $haproxy
 }
 
+# supervisord may restart HAProxy in the moment before a retired container ends.
+[ ! -e "$NODE_RUN/retired" ] || exit 1
+
 # The subshell makes the timer an orphan. HAProxy would otherwise have a child that it does not know.
 (stop_timer >/dev/null 2>&1 &)
 
 # In an upgrade, the old container offers its listening sockets. A power cut may have left the file of an offer.
-if [ -S "$offer" ] && "$NODE_PYTHON" -m rosterd_node.handover is_offered; then
+if [ -S "$offer" ] && "$NODE_PYTHON" -m rosterd_node.handover is_offered 2>/dev/null; then
     exec "$@" -x "$offer"
 fi
 exec "$@"

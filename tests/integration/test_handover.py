@@ -84,3 +84,9 @@ def test_stale_offer_is_ignored_and_an_idle_client_does_not_delay_the_stop(pair,
         assert status_of(client) == 200
         os.killpg(haproxy.pid, signal.SIGUSR1)
         until(haproxy.has_ended, "HAProxy to end before the timer ends it", 25)
+
+
+def test_retired_container_starts_no_haproxy(pair, tmp_path):
+    (tmp_path / "retired").touch()
+    with pytest.raises(RuntimeError, match="did not start"):
+        pair[0].start()
