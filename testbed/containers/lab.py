@@ -18,8 +18,6 @@ import asyncio
 import os
 import shutil
 import tempfile
-import threading
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -27,14 +25,15 @@ from pathlib import Path
 
 import pytest
 
+from demo.traffic.load import LoadPlan
 from testbed.containers.hosts import Host, run
 from testbed.containers.linked_images import link_images
 from testbed.containers.programs import newest_client, newest_engine
-from testbed.containers.quick_start import MAX_TRAFFIC_S, Response, request
+from testbed.containers.quick_start import Response, Visits, request
 from testbed.island import SharedNetwork
+from testbed.load import in_a_thread
 
 RATE = 20
-REQUEST_TIMEOUT_S = 40.0
 
 needs_lab = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("dockerd"), reason="needs root and dockerd")
 
@@ -61,28 +60,10 @@ class Stranger:
         self, address: str, url: str = "shop/", rate: int = RATE, methods: Sequence[str] = ("GET",)
     ) -> Iterator[list[Response]]:
         """Send `rate` requests a second to port 80, with the methods in turn. The list grows as they end."""
-        responses: list[Response] = []
-        stop = threading.Event()
-
-        async def send_one(method: str) -> None:
-            responses.append(await request(80, method, REQUEST_TIMEOUT_S, address, url))
-
-        async def send_all() -> None:
-            began_at = time.monotonic()
-            async with asyncio.TaskGroup() as tasks:
-                for number in range(rate * MAX_TRAFFIC_S):
-                    await asyncio.sleep(began_at + number / rate - time.monotonic())
-                    tasks.create_task(send_one(methods[number % len(methods)]))
-                    if stop.is_set():
-                        break
-
-        with self.thread() as thread:
-            sender = thread.submit(asyncio.run, send_all())
-            try:
-                yield responses
-            finally:
-                stop.set()
-            sender.result()
+        plan = LoadPlan(address, 80, network=self._network.network, rate=rate)
+        with in_a_thread(Visits(plan, url, methods), self._network.enter) as visits:
+            yield visits.responses
+        assert visits.responses
 
     def thread(self) -> ThreadPoolExecutor:
         """Return a thread whose sockets are on the stranger's network."""

@@ -12,12 +12,14 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 
 from testbed.containers.hosts import Host
-from testbed.containers.lab import REQUEST_TIMEOUT_S, Stranger
-from testbed.containers.quick_start import MAX_TRAFFIC_S, Response
+from testbed.containers.lab import Stranger
+from testbed.containers.quick_start import Response
 from testbed.polling import until
 
 SITE = "lasting"
 POSTS_PER_S = 5
+MAX_POSTS = 5000
+REQUEST_TIMEOUT_S = 40.0
 
 _APP = Path(__file__).with_name("apps") / "lasting.py"
 _UPGRADE = {"Connection": "upgrade", "Upgrade": "websocket", "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}
@@ -57,7 +59,7 @@ def lasting_connections(client: Stranger, address: str) -> Iterator[list[Respons
 def _keep_posting(connection: HTTPConnection, stop: threading.Event) -> list[Response]:
     """The connection is opened again only after a response that announces its end."""
     outcomes: list[Response] = []
-    while len(outcomes) < POSTS_PER_S * MAX_TRAFFIC_S and not stop.wait(1 / POSTS_PER_S):
+    while len(outcomes) < MAX_POSTS and not stop.wait(1 / POSTS_PER_S):
         outcomes.append(_outcome("POST", lambda: _read(_send(connection, "POST", "/"))))
         if not outcomes[-1].status:
             connection.close()
