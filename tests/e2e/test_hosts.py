@@ -229,7 +229,7 @@ def upgrade_balancer_under_traffic(lab: Lab, host: Host) -> None:
         lab.stranger.traffic(host.address, methods=("GET", "POST")) as responses,
     ):
         refused = host.attempt("ROSTERD_BALANCER_IMAGE=broken ./rosterd-host up")
-        assert (refused.returncode, "plenty" in refused.stderr) == (1, True), refused.stderr
+        assert (refused.returncode, "proxy.maxconn" in refused.stderr) == (1, True), refused.stderr
         assert "rosterd-balancer rosterd-balancer" in running_balancers(host)
         assert json.loads(rosterd(host, "status --json"))["ready"]
         host.run("ROSTERD_BALANCER_IMAGE=newer ./rosterd-host up")
