@@ -111,9 +111,7 @@ def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Ed
         engine.untag(_SENT[name])
     options = ["--address", machine.address] if machine.address else []
     if machine.member and not machine.must_rejoin:
-        _require(engine, "up", *options)
-        if machine.has_balancer:
-            edit.apply(machine.member)
+        _update(machine.member, options, edit)
         machine.member = member_at(machine.url, engine)
         return
     if machine.has_balancer:
@@ -127,6 +125,20 @@ def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Ed
     else:
         _require(engine, "init", *options)
     machine.member = member_at(machine.url, engine)
+
+
+def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
+    """Upgrade first, since the new settings may need the new version. It may also be the other way round."""
+    try:
+        _require(host.engine, "up", *options)
+    except CtlError:
+        if not edit.changes_on(host):
+            raise
+        say(f"trying {host.name} again with the new settings")
+        edit.apply(host)
+        _require(host.engine, "up", *options)
+    else:
+        edit.apply(host)
 
 
 def _warn_of_other_balancers(members: Sequence[Host]) -> None:

@@ -58,12 +58,18 @@ class Edit:
             return {**self._present[balancer], **self._local}
         return {**next(iter(self._present.values()), {}), **self._local}
 
+    def changes_on(self, host: Host) -> Files:
+        """A host without a balancer has none."""
+        if host not in self._present:
+            return {}
+        return {name: content for name, content in self._local.items() if self._present[host].get(name) != content}
+
     def apply(self, balancer: Host) -> None:
         """Write what differs, and wait until HAProxy runs it. A rejected edit is taken back. Raises CtlError."""
-        before = self._present[balancer]
-        changed = {name: content for name, content in self._local.items() if before.get(name) != content}
+        changed = self.changes_on(balancer)
         if not changed:
             return
+        before = self._present[balancer]
         write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, changed)
         error = _why_not_applied(balancer)
         must_restart = not error and _needs_restart(balancer)
