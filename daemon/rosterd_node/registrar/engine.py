@@ -74,7 +74,7 @@ class Engine:
                 raise
             return ()
         try:
-            image = self._api.inspect_image(described["Image"])  # type: ignore[no-untyped-call]
+            image = self._api.inspect_image(described["Image"])
         except OSError as error:
             if status_of(error) is None:
                 raise
