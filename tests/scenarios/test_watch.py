@@ -119,7 +119,7 @@ def test_verdicts_of_watch(cluster: Cluster) -> None:
     cluster.agent("older", free_address(), role="balancer")  # like one of 0.2.0, it ignores the query
     cluster.balancers[0].until(lambda: cluster.balancers[0].daemon.member("older"), "the third balancer")
     with busy.load(200):
-        code, seen = cluster.watch("web2", "--timeout=4")
+        code, seen = cluster.watch("web2", "--timeout=12")  # time to repeat a lost query
         assert (code, [each["name"] for each in seen["missing_balancers"]]) == (10, ["older"])
         new.status = 0  # a retry hides these from clients
         code, seen = cluster.watch("web2")
