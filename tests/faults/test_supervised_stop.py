@@ -17,22 +17,32 @@ from testbed.haproxy_process import BINARY, HAProxyProcess
 from testbed.loopback import free_address
 from tests.support.long_server import LongRequest, LongServer
 
+TIMER = re.compile(r"(timeout |stop_within_s=)(\d+)")
+
+
+def shell_program_of(command: str) -> str:
+    _, first, second, *_ = shlex.split(command)
+    if first == "-c":
+        return second
+    return Path(first.replace("%(ENV_NODE_HOME)s", str(HAPROXY_HOME.parent))).read_text(encoding="utf-8")
+
 
 @pytest.mark.parametrize("file", ["supervisord.conf", "standalone/supervisord.conf"])
 def test_open_websocket_delays_the_stop_until_the_timer_ends_it(tmp_path: Path, file: str) -> None:
     shipped, haproxy = RawConfigParser(delimiters=("=",), comment_prefixes=(";",)), HAProxyProcess(tmp_path)
     shipped.read(HAPROXY_HOME / file, encoding="utf-8")
     program = shipped["program:haproxy"]
-    shell = shlex.split(program["command"])[:4]
-    (timer_s,) = re.findall(r"timeout (\d+)", shell[2])
+    script = shell_program_of(program["command"])
+    ((_, timer_s),) = TIMER.findall(script)
     assert int(timer_s) < int(program["stopwaitsecs"])
-    words = [*shell, BINARY, "-W", "-db", "-f", str(haproxy.config)]
+    (tmp_path / "quick.sh").write_text(TIMER.sub(r"\g<1>3", script), encoding="utf-8")
+    words = ["/bin/sh", str(tmp_path / "quick.sh"), BINARY, "-W", "-db", "-f", str(haproxy.config)]
     stop = "".join(f"{key}={value}\n" for key, value in program.items() if key.startswith(("stop", "kill")))
     log, own = tmp_path / "supervisord.log", tmp_path / "supervisord.conf"
     own.write_text(
         f"[supervisord]\nnodaemon=true\nlogfile={log}\npidfile={tmp_path}/pid\nchildlogdir={tmp_path}\n"
         f"[program:haproxy]\n{stop}"
-        f"command={shlex.join(words).replace(f'timeout {timer_s}', 'timeout 3')}\n",
+        f"command={shlex.join(words)}\n",
         encoding="utf-8",
     )
 
