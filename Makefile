@@ -1,6 +1,6 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser
+suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
 .PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
@@ -145,6 +145,9 @@ mutants: ## List small changes of the pure modules that no unit test notices (MO
 bench: ## Compare rosterd with other ways, side by side (SCENARIO=..., CONTENDER=..., BENCH_REPORT=FILE, BENCH_QUICK=1)
 	@compose/setup bench
 	$(call attended,.venv/bin/python -m tools.bench)
+
+bench-smoke: ## Test the benchmark itself with short runs; needs the machine for itself
+bench-smoke: paths = tests/bench
 
 logs: ## Follow the logs of a cluster, all nodes together (CLUSTER or PROJECT=..., NODE=..., EVENT=...)
 	@compose/setup demo

@@ -67,7 +67,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",
     ),
-    "takes half an hour; tests/scenarios/test_bench.py runs a short one": ("make bench",),
+    "takes half an hour; tests/bench/test_smoke.py runs a short one": ("make bench",),
     "takes half an hour; tests/faults/test_soak.py runs a short one": ("make soak MINUTES=30",),
     "needs a container engine; tests/e2e does the same with one": (
         "make deb",

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from testbed.haproxy_process import HAProxyProcess
 
-_RENDER_S = 20.0
+_RENDER_S = 60.0
 
 
 def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int], admin: tuple[str, int]) -> str:
