@@ -23,7 +23,13 @@ from jinja2.runtime import Context
 
 from rosterd.config.service_loops import Rendering, Reusing, digest_of
 from rosterd.config.template import Template
-from rosterd.config.template_analysis import Trees, outer_files_without_servers, outer_loops, reads_position
+from rosterd.config.template_analysis import (
+    Trees,
+    outer_files_without_servers,
+    outer_loops,
+    reads_position,
+    statements_in,
+)
 from rosterd.config.template_engine import compiled, place_of, rendered
 from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
@@ -184,7 +190,7 @@ class _Separating(Reusing):
         for tree in trees.values():
             for node in list(tree.find_all(nodes.Filter)):
                 self._memoize(node)
-            for loop in list(tree.find_all(nodes.For)):
+            for loop in list(statements_in(tree, nodes.For)):
                 if loop.test is None and not reads_position(loop):
                     self._separate(loop)
         for tree in only_for_frame:  # a line that this misses is an obstacle, as any missing line

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from jinja2 import nodes
 
@@ -24,7 +24,18 @@ _LAZY: Final = frozenset(
 )
 """Filters that return an iterator, which is state if it is kept in a variable."""
 
-_REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
+REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
+
+_Statement = TypeVar("_Statement", bound=nodes.Stmt)
+
+
+def statements_in(node: nodes.Node, *kinds: type[_Statement]) -> Iterator[_Statement]:
+    """Yield what `node.find_all` would, without searching the expressions, which are most of a tree."""
+    for child in node.iter_child_nodes():
+        if isinstance(child, kinds):
+            yield child
+        if isinstance(child, nodes.Stmt):
+            yield from statements_in(child, *kinds)
 
 
 def state_in(node: nodes.Node, parent: nodes.Node | None = None, *, in_loop: bool = False) -> Iterator[str]:
@@ -76,16 +87,17 @@ def _has_servers(name: str, trees: Trees, above: tuple[str, ...] = ()) -> bool:
     if name in above or name not in trees:
         return False
     tree = trees[name]
-    inner = (each for node in tree.find_all(nodes.Include) for each in _files(node))
+    inner = (each for node in statements_in(tree, nodes.Include) for each in _files(node))
     return (
         any(each.attr == "servers" for each in tree.find_all(nodes.Getattr))
-        or any(tree.find_all((nodes.Block, nodes.Extends)))
+        or any(statements_in(tree, nodes.Block, nodes.Extends))
         or any(_has_servers(each, trees, (*above, name)) for each in inner)
     )
 
 
 def _times_named(trees: Trees) -> Counter[str]:
-    return Counter(name for tree in trees.values() for each in tree.find_all(_REFERENCES) for name in _files(each))
+    references = (each for tree in trees.values() for each in statements_in(tree, *REFERENCES))
+    return Counter(name for each in references for name in _files(each))
 
 
 def _outer_statements(trees: Trees) -> Iterator[tuple[nodes.Node, bool]]:
@@ -108,7 +120,7 @@ class Dependencies:
         self._sources: defaultdict[str, set[str]] = defaultdict(set)
         for name, tree in trees.items():
             self._sources[f"file {name}"] = _mentioned([tree])
-            for block in tree.find_all(nodes.Block):
+            for block in statements_in(tree, nodes.Block):
                 self._sources[f"block {block.name}"] |= _mentioned([block])
                 self._sources["self"].add(f"block {block.name}")
             for node, conditions in _top_level(tree):
@@ -159,7 +171,7 @@ def _mentioned(roots: Iterable[nodes.Node]) -> set[str]:
             found.add(node.name)
         elif isinstance(node, nodes.Block):
             found.add(f"block {node.name}")
-        elif isinstance(node, _REFERENCES):
+        elif isinstance(node, REFERENCES):
             found.update(f"file {name}" for name in _files(node))
     return found
 

@@ -26,6 +26,7 @@ from jinja2.sandbox import SandboxedEnvironment
 
 from rosterd.config.older_templates import older_uses, source_to_compile
 from rosterd.config.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
+from rosterd.config.template_analysis import REFERENCES, statements_in
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
@@ -204,7 +205,7 @@ class _Reference:
 
 
 def _references(tree: nodes.Template, label: str) -> Iterator[_Reference]:
-    for node in tree.find_all((nodes.Extends, nodes.FromImport, nodes.Import, nodes.Include)):
+    for node in statements_in(tree, *REFERENCES):
         place, given = f"{label}:{node.lineno}", getattr(node, "template", None)
         is_base = isinstance(node, nodes.Extends)
         hint = f"; {_EXTEND_SHIPPED}" if is_base else ""
