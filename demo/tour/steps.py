@@ -24,8 +24,6 @@ DEADLINE_S = 60.0
 """How long a step waits for one condition. A usual machine needs a second, and a slow and busy one needs twenty."""
 
 SHARE_WINDOW_S = 1.0
-KILLED_WINDOW_S = 5.0
-"""A killed node loses the requests that it has not answered. On a busy machine these are those of some seconds."""
 USUAL_WEIGHT = 100
 LIGHT_WEIGHT = 10
 MARK = "edited"
@@ -80,6 +78,7 @@ async def first_answer_of(context: Context, node: Spot, begin: float) -> float:
 async def stop_node(context: Context) -> float:
     """Stop the newest node in order: Serf leaves, traffic goes elsewhere, the app ends."""
     node = context.web.pop()
+    await wait_until_serving(context, node)
     begin = context.now()
     took = await context.stage.stop(node)
     await wait_until_removed(context, node)
@@ -90,16 +89,17 @@ async def stop_node(context: Context) -> float:
     return last - begin
 
 
-def last_request_of(context: Context, node: Spot, begin: float, window_s: float = SHARE_WINDOW_S) -> float:
-    """Return when the last request was sent that a node answered; at least `begin`, the time of the change.
+async def wait_until_serving(context: Context, node: Spot, deadline_s: float = DEADLINE_S) -> None:
+    """Wait until a node answers a new request. Taking out a node that has no traffic would prove nothing."""
+    since = context.now()
+    await context.until_seen(
+        lambda: first_answer(context.samples, node.address, since), deadline_s, f"an answer of {node.name}"
+    )
 
-    Raises:
-        StepFailedError: the node answered nothing just before the change, so that the change proves nothing.
-    """
-    last = last_answer(context.samples, node.address)
-    if last is None or last < begin - window_s:
-        raise StepFailedError(f"{node.name} answered no request in the {window_s:g} s before the change")
-    return max(last, begin)
+
+def last_request_of(context: Context, node: Spot, begin: float) -> float:
+    """Return when the last request was sent that a node answered; at least `begin`, the time of the change."""
+    return max(last_answer(context.samples, node.address) or begin, begin)
 
 
 def require_no_answer(context: Context, node: Spot, since: float, because: str) -> None:
@@ -120,6 +120,7 @@ async def wait_until_removed(context: Context, node: Spot) -> None:
 async def kill_node(context: Context) -> float:
     """Kill a node with all its processes. HAProxy's checks have to find this, because gossip takes seconds."""
     node = context.web.pop()
+    await wait_until_serving(context, node)
     server = await context.server_of(node)
     if server is None or not server.is_up:
         raise StepFailedError(f"HAProxy has no server of {node.name} that is up, before it is killed")
@@ -134,7 +135,6 @@ async def kill_node(context: Context) -> float:
     out_at = context.now()
     await asyncio.sleep(SHARE_WINDOW_S)
     require_no_answer(context, node, out_at, "it was killed")
-    last_request_of(context, node, begin, KILLED_WINDOW_S)  # raises an error if the node had no traffic before
     took = out_at - begin
     context.note(f"{node.name} was killed and could not leave; HAProxy took its server out after {took:.2f} s")
     return took
@@ -143,6 +143,7 @@ async def kill_node(context: Context) -> float:
 async def drain_node(context: Context) -> float:
     """Drain a node with one command on the balancer, and bring it back with another."""
     node = context.web[0]
+    await wait_until_serving(context, node)
     begin = context.now()
     await context.stage.set_state(node, "drain")
 
@@ -168,9 +169,9 @@ async def drain_node(context: Context) -> float:
 async def change_weight(context: Context) -> float:
     """Give a node a tenth of its weight by tag."""
     node, others = context.web[0], len(context.web) - 1
-    before = share(context.samples, node.address, context.now() - SHARE_WINDOW_S, context.now())
-    if not before:
-        raise StepFailedError(f"{node.name} answered no request in the second before its weight changes")
+    since = context.now() - SHARE_WINDOW_S
+    await wait_until_serving(context, node)
+    before = share(context.samples, node.address, since, context.now())
     expected = LIGHT_WEIGHT / (LIGHT_WEIGHT + USUAL_WEIGHT * others)
     begin = context.now()
     await context.stage.set_tags(node, {"weight": str(LIGHT_WEIGHT)})

@@ -28,8 +28,9 @@ from demo.tour.options import Options, OptionsRefusedError
 from demo.tour.report import StepResult, reload_problem, report_of, table_of, with_requests
 from demo.tour.runner import EXIT_CANNOT, main, run_steps
 from demo.tour.step import Step, StepFailedError
-from demo.tour.steps import MARK, STEPS, all_of, last_request_of, require_no_answer, with_header
+from demo.tour.steps import MARK, STEPS, all_of, last_request_of, require_no_answer, wait_until_serving, with_header
 from demo.traffic.load import Failure, Sample
+from demo.waiting import WaitedInVainError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -139,21 +140,26 @@ def test_count_of_reloads_that_cannot_be_compared_is_a_problem(
     assert reload_problem(before, after, most) == problem
 
 
-@pytest.mark.parametrize("answered_at", [None, 3.0])
-def test_last_request_of_a_node_without_recent_requests_is_an_error(
-    stage: LocalStage, answered_at: float | None
-) -> None:
-    """Its last request does not show the moment of the change."""
+async def test_node_serves_only_if_it_answers_a_new_request(stage: LocalStage) -> None:
     context = Context(stage, lambda _: None)
     node = LocalNode("web1", "127.20.0.11")
-    if answered_at is not None:
-        context.load.samples.append(Sample(answered_at, answered_at, kept=True, failure=None, backend=node.address))
-    with pytest.raises(StepFailedError, match="web1 answered no request in the 1 s before"):
-        last_request_of(context, node, begin=5.0)
-    if answered_at is not None:
-        assert last_request_of(context, node, begin=5.0, window_s=2.0) == 5.0
-    context.load.samples.append(Sample(4.9, 4.9, kept=True, failure=None, backend=node.address))
-    assert last_request_of(context, node, begin=5.0) == 5.0
+
+    def answer():
+        context.samples.append(Sample(context.now(), context.now(), kept=True, failure=None, backend=node.address))
+
+    answer()
+    with pytest.raises(WaitedInVainError, match="web1"):
+        await wait_until_serving(context, node, deadline_s=0.05)
+    asyncio.get_running_loop().call_soon(answer)
+    await wait_until_serving(context, node)
+
+
+@pytest.mark.parametrize(("sent", "last"), [(3.0, 5.0), (5.5, 5.5)])
+def test_last_request_of_a_node_is_never_before_the_change(stage: LocalStage, sent: float, last: float) -> None:
+    context = Context(stage, lambda _: None)
+    node = LocalNode("web1", "127.20.0.11")
+    context.samples.append(Sample(sent, sent, kept=True, failure=None, backend=node.address))
+    assert last_request_of(context, node, begin=5.0) == last
 
 
 def test_request_answered_by_an_excluded_node_is_a_failure(stage: LocalStage) -> None:
