@@ -8,11 +8,10 @@ import os
 import pwd
 import re
 import sys
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import aiohttp
 import pytest
 
 from demo.local.cluster import LocalCluster, Node
@@ -211,41 +210,43 @@ open(file, "a").write(f"{node} {drained}\\n")
 
 
 @asynccontextmanager
-async def slow_requests(balancer: Node, cluster: LocalCluster, node: Node, seconds: float) -> AsyncIterator[None]:
-    """Make a node delay the answers of some requests by these seconds; none of them may fail."""
-    url = f"http://{balancer.address}:{cluster.ports.http}/"
-    slow = f"http://{node.address}:{cluster.ports.service}/delay"
-    async with aiohttp.ClientSession() as session:
-
-        async def set_delay(milliseconds: int) -> None:
-            async with session.post(slow, json={"delay": milliseconds}) as answer:
-                assert answer.status == 200, await answer.text()
-
-        async def ask() -> int:
-            async with session.get(url, headers={"Connection": "close"}) as answer:
-                return answer.status
-
-        await set_delay(round(seconds * 1000))
-        requests = [asyncio.create_task(ask()) for _ in range(8)]
-        await wait_until(lambda: sum(each.done() for each in requests) >= 3, TIMEOUT_S, "the fast node to answer")
+async def unfinished_uploads(balancer: Node, cluster: LocalCluster) -> AsyncIterator[None]:
+    """Keep requests open on both web nodes until the block ends; none of them may fail."""
+    body = '{"delay": 0}'
+    head = (
+        "POST /delay HTTP/1.1\r\nHost: test\r\nContent-Type: application/json\r\n"
+        f"Content-Length: {len(body)}\r\nExpect: 100-continue\r\n\r\n"
+    )
+    with ExitStack() as stack:
+        connections = []
+        for _ in range(8):
+            reader, writer = await asyncio.open_connection(balancer.address, cluster.ports.http)
+            stack.callback(writer.close)
+            connections.append((reader, writer))
+            writer.write(head.encode())
+            assert await next_status(reader) == 100
         yield
-        assert {await each for each in requests} == {200}
-        await set_delay(0)
+        for reader, writer in connections:
+            writer.write(body.encode())
+            assert await next_status(reader) == 200
+
+
+async def next_status(reader: asyncio.StreamReader) -> int:
+    head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), TIMEOUT_S)
+    return int(head.split()[1])
 
 
 async def test_drain_with_wait_returns_when_the_last_request_has_finished(cluster: LocalCluster) -> None:
     """A wait that is too short ends with an error that has each balancer's number of requests."""
-    balancer, web = cluster.node("balancer"), cluster.node("web1")
-    async with slow_requests(balancer, cluster, web, seconds=8):
-        ended = await cluster.rosterd(balancer, "drain", "web1", "--wait", "0.1")
-        assert ended.code == 10
-        assert re.search(r"web1: balancer: [1-9]\d* in progress", ended.stderr), ended.stderr
-        ended = await cluster.rosterd(balancer, "drain", "web1", "--wait", str(TIMEOUT_S))
-        assert ended.code == 0, ended.stderr
-        for name in ("balancer", "balancer2"):
-            server = await server_of(cluster, name, "web1")
-            assert server is not None
-            assert server.weight == 0
+    balancer = cluster.node("balancer")
+    async with unfinished_uploads(balancer, cluster):
+        patient = asyncio.create_task(cluster.rosterd(balancer, "drain", "web1", "--wait", str(TIMEOUT_S)))
+        await seen(cluster, "web1", weight=0, up=True)
+        hasty = await cluster.rosterd(balancer, "drain", "web1", "--wait", "0.1")
+        assert hasty.code == 10
+        assert re.search(r"web1: balancer: [1-9]\d* in progress", hasty.stderr), hasty.stderr
+        assert not patient.done()
+    fine(await patient)
     assert (await cluster.rosterd(balancer, "ready", "--wait", "web1")).code == 0
     for name in ("balancer", "balancer2"):
         server = await server_of(cluster, name, "web1")
