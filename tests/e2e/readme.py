@@ -68,17 +68,21 @@ def rosterd(host: Host, arguments: str) -> str:
     return host.run(f"docker exec rosterd-balancer rosterd {arguments}")
 
 
-def until_served(lab: Lab, balancer: Host, replicas: int, site: str = "shop", version: str | None = None) -> None:
-    """Wait until exactly so many containers answer, all with `version` if that is given. `site` may have a path."""
+def until_served(lab: Lab, balancer: Host, replicas: int, site: str = "shop", version: str | None = None) -> set[str]:
+    """Wait until exactly so many containers answer, all with `version` if that is given, and return their answers.
 
-    def is_served() -> bool:
+    `site` may have a path. One round of requests can miss a container, since other traffic takes turns with it.
+    """
+
+    def answers() -> set[str]:
         responses = [lab.stranger.get(balancer.address, site) for _ in range(2 * replicas + 1)]
         bodies = {response.body for response in responses}
         if failed(responses) or len(bodies) != replicas:
-            return False
-        return version is None or all(body.startswith(f"{version} ") for body in bodies)
+            return set()
+        has_version = version is None or all(body.startswith(f"{version} ") for body in bodies)
+        return bodies if has_version else set()
 
     def logs() -> str:
         return balancer.attempt("for each in $(docker ps -aq); do docker logs --tail 12 $each 2>&1; done").stdout
 
-    until(is_served, f"{replicas} replicas of {site} behind {balancer.name}", every_s=0.3, details=logs)
+    return until(answers, f"{replicas} replicas of {site} behind {balancer.name}", every_s=0.3, details=logs)

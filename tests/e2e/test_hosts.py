@@ -119,7 +119,7 @@ def test_all_hosts_keep_or_drop_a_version_together(lab: Lab) -> None:
     deploy = f"{HOME}/compose/rosterd-deploy --on {web1.url} --on {web2.url} --watch 3"
 
     def versions() -> list[str]:
-        return sorted({lab.stranger.get(web1.address).body for _ in range(5)})
+        return sorted(until_served(lab, web1, 2))
 
     with lab.stranger.traffic(web1.address, "shop/cart") as responses:
         before = versions()
