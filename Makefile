@@ -46,7 +46,7 @@ unit: ## Run the tests that start no other program of the product
 unit: options = --forks=3
 
 scenarios: ## Run the slow tests of the whole daemon: edits, routes, drains, crashes, certificates, key rotation
-scenarios: options = -n 8 --dist loadfile $(S)
+scenarios: options = -n 6 --dist loadfile $(S)
 
 examples: ## Run each documented command, the examples and the demo, as a reader does
 examples: options = -n 4 --dist loadfile $(X)
