@@ -19,7 +19,7 @@ from rosterd.errors import SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.seed import Seed
 from rosterd.serf.act_event import EVENT, Act, payload_of
-from rosterd.serf.balancer_query import BalancerResponder
+from rosterd.serf.responder import BalancerResponder
 from rosterd.serf.seeds import SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription
 from testbed.loopback import free_port

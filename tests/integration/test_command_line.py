@@ -470,6 +470,13 @@ def test_dry_runs_do_not_load_large_libraries_that_they_do_not_use(command, tmp_
     assert not loaded & {"aiohttp", "cryptography", "jinja2"}
 
 
+def test_steps_of_a_deploy_do_not_load_the_libraries_of_the_daemon(tmp_path):
+    """A deploy starts this command every few seconds, on the balancer's processor."""
+    loaded = modules_of("deploy-step", "--name=shop/web", "--settings", str(tmp_path / "absent.toml"), code=3)
+    assert "rosterd.cli.deploy" in loaded
+    assert not loaded & {"aiohttp", "cryptography", "jinja2", "rich", "structlog"}
+
+
 def modules_of(*arguments: str, code: int = 0) -> frozenset[str]:
     """Run a command, and return the names of all modules that were imported for it."""
     command = [sys.executable, "-X", "importtime", "-m", "rosterd", *arguments]

@@ -56,8 +56,9 @@ from rosterd.serf import (
     server_use_query,
     watch_query,
 )
-from rosterd.serf.balancer_query import QUERY, Answer, BalancerResponder, states_in
+from rosterd.serf.balancer_query import QUERY, states_in
 from rosterd.serf.host_lists import HostLists
+from rosterd.serf.responder import Answer, BalancerResponder
 from rosterd.serf.rpc import ask_balancers, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfListener, SerfTiming, Subscription

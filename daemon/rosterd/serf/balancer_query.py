@@ -1,28 +1,17 @@
-"""The Serf query for the state of all balancers, and the daemon's responder to every query for balancers.
+"""The Serf query for the state of all balancers. Pure.
 
-The daemon responds over its agent's RPC; no handler script is involved. The JSON has short keys, because Serf limits
-a response to 1,024 bytes. Any member can forge one, so states are only displayed, never used for routing.
+The JSON has short keys, because Serf limits a response to 1,024 bytes. Any member can forge one, so states are only
+displayed, never used for routing.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import json
 import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
-import structlog
-
-from rosterd.errors import SerfError
 from rosterd.model.member import BalancerState
-from rosterd.serf.act_event import EVENT, act_in
-from rosterd.serf.rpc import serf_errors
-from serf_rpc import Agent, CommandRefused, QueryEvent, UserEvent, connect
-
-log = structlog.get_logger(__name__)
-
 
 QUERY: Final = "rosterd-balancer"
 
@@ -152,77 +141,3 @@ def _number(response: Mapping[str, object], key: str, maximum: float) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= maximum:
         raise InvalidPayload(f"its field {key} is not a number from 0 to {maximum:g}")
     return value
-
-
-SHARE = 0.1
-"""Maximum share of the time spent responding, since every member can send queries."""
-
-MAX_REST_S = 1.0
-"""Maximum pause after a response; it takes precedence over `SHARE`. A query that comes meanwhile is still answered
-within the two seconds for which its sender waits."""
-
-Answer = Callable[[bytes], Awaitable[bytes]]
-
-
-class BalancerResponder:
-    """Responds to queries for balancers, and logs audit events, over its own connection to the agent.
-
-    `answers` maps each query to a function from payload to response. Of several responders, one has the audit event in
-    its `user_events`. A lost connection is made again within `retry_s` once `is_agent_up`: with a back-off of its own,
-    the responder would stay silent for seconds while the daemon is ready.
-    """
-
-    def __init__(
-        self,
-        *,
-        address: tuple[str, int],
-        auth_key: str | None,
-        answers: Mapping[str, Answer],
-        is_agent_up: Callable[[], bool],
-        retry_s: float,
-        user_events: tuple[str, ...] = (EVENT,),
-    ) -> None:
-        self._user_events = user_events
-        self._address = address
-        self._auth_key = auth_key
-        self._answers = answers
-        self._is_agent_up = is_agent_up
-        self._retry_s = retry_s
-
-    async def run(self) -> None:
-        """Answer until cancelled; the subscription reports an agent that does not respond."""
-        while True:
-            try:
-                with serf_errors():
-                    async with connect(self._address, auth_key=self._auth_key) as agent:
-                        async for event in agent.stream(",".join(self._wanted())):
-                            if isinstance(event, QueryEvent):
-                                await self._respond(agent, event)
-                            elif isinstance(event, UserEvent) and (act := act_in(event.payload)) is not None:
-                                # Every member can send these too. The log has a limit for each kind of event.
-                                log.info("operator.acted", act=act.act, user=act.user, node=act.node, reason=act.reason)
-            except SerfError as error:
-                log.debug("balancers.unanswered", reason=str(error))
-            await self._wait_for_agent()
-
-    async def _wait_for_agent(self) -> None:
-        while True:
-            await asyncio.sleep(self._retry_s)
-            if self._is_agent_up():
-                return
-
-    def _wanted(self) -> Iterator[str]:
-        yield from (f"user:{name}" for name in self._user_events)
-        yield from (f"query:{name}" for name in self._answers)
-
-    async def _respond(self, agent: Agent, query: QueryEvent) -> None:
-        clock = asyncio.get_running_loop().time
-        began_at = clock()
-        with contextlib.suppress(InvalidPayload, CommandRefused):  # malformed, or the query has expired
-            await agent.respond(query, await self._answers[query.name](query.payload))
-        await asyncio.sleep(rest_s(clock() - began_at))
-
-
-def rest_s(took_s: float) -> float:
-    """Return how long to wait after a response that took so many seconds."""
-    return min(took_s * (1 / SHARE - 1), MAX_REST_S)

@@ -30,9 +30,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rosterd.errors import NodeUnknown, SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.escaping import SHOWN_LENGTH, printable
 from rosterd.model import AdminState, Endpoint
+from rosterd.serf.endpoints import endpoint_of, text_of
 from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.rpc import CALLER_DECIDES, join, record_of, records_with_containers, serf_errors
-from rosterd.serf.seeds import endpoint_of, text_of
 from rosterd.serf.stored_lists import read_lists
 from rosterd.serf.subscription import agent_at
 from serf_rpc import SerfRpcError, connect

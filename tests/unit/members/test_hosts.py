@@ -12,8 +12,8 @@ from rosterd.members.validation import parse_member
 from rosterd.model import MemberRecord, Quarantined, Snapshot
 from rosterd.policy import PolicyInput, decide
 from rosterd.policy.inputs import Own
+from rosterd.serf.endpoints import others
 from rosterd.serf.node_names import find, nodes_of
-from rosterd.serf.seeds import others
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
 

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.seed import Seed, parse_seed
-from rosterd.serf.seeds import endpoint_of, missing, others
+from rosterd.serf.endpoints import endpoint_of, missing, others
 
 ONE = (IPv4Address("10.0.0.1"), 7946)
 TWO = (IPv4Address("10.0.0.2"), 7946)

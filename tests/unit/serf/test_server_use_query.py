@@ -7,7 +7,8 @@ import pytest
 
 from rosterd.cli.cluster import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, MAX_REST_S, SHARE, InvalidPayload, rest_s
+from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.responder import MAX_REST_S, SHARE, rest_s
 from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of
 from rosterd_node.verdicts import Verdict, verdict_in
 

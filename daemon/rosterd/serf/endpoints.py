@@ -1,0 +1,61 @@
+"""Where the members of a table gossip. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv6Address
+from typing import Final
+
+from rosterd.model import Address, Endpoint, MemberRecord, Snapshot
+from rosterd.model.seed import Seed
+
+_ALIVE: Final = b"alive"
+_MAPPED: Final = IPv6Address("::ffff:0:0").packed[:12]
+"""The prefix of an IPv4-mapped IPv6 address."""
+
+
+def text_of(endpoint: Endpoint) -> str:
+    """Return the endpoint as an argument of `join`: host:port, an IPv6 address in brackets."""
+    address, port = endpoint
+    return str(Seed(str(address), port))
+
+
+def others(snapshot: Snapshot) -> tuple[MemberRecord, ...]:
+    """Return the alive members that gossip, except the local agent itself."""
+    alive = (record for record in snapshot.records if record.status == _ALIVE and not record.is_listed)
+    return tuple(record for record in alive if record.name != snapshot.agent)
+
+
+def endpoint_of(record: MemberRecord) -> Endpoint | None:
+    """Return where a member gossips; None if its address is invalid."""
+    address = _address(record.address)
+    return None if address is None else (address, record.port)
+
+
+def missing(wanted: Iterable[Endpoint], snapshot: Snapshot) -> tuple[Endpoint, ...]:
+    """Return the wanted endpoints at which no alive member gossips, each once, in the given order.
+
+    Addresses are compared as the agent sends them: to read those of ten thousand members takes a quarter of a second.
+    """
+    present = {(record.address, record.port) for record in snapshot.records if record.status == _ALIVE}
+    return tuple(
+        endpoint
+        for endpoint in dict.fromkeys(wanted)
+        if not any((each, endpoint[1]) in present for each in _sent_as(endpoint))
+    )
+
+
+def _sent_as(endpoint: Endpoint) -> tuple[bytes, ...]:
+    """Return the bytes that an agent may send for the address: IPv4 ones have four or sixteen."""
+    address = endpoint[0]
+    mapped = (_MAPPED + address.packed,) if address.version == 4 else ()
+    return address.packed, *mapped
+
+
+def _address(packed: bytes) -> Address | None:
+    if len(packed) == 4:
+        return IPv4Address(packed)
+    if len(packed) != 16:
+        return None
+    address = IPv6Address(packed)
+    return address.ipv4_mapped or address
