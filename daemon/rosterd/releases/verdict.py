@@ -31,6 +31,7 @@ from rosterd.releases.switch import Switch
 SEVERAL: Final = 3
 HANG_S: Final = 10.0
 HANG_FACTOR: Final = 10
+LONG_POLL_FACTOR: Final = 3
 SLOWER_FACTOR: Final = 5
 MAIN_PAGES: Final = 10
 
@@ -134,8 +135,15 @@ def _is_closed(route: Route, record: Record) -> bool:
     return not is_error(record.status) and not record.new.served and not is_hashed_file(route.path)
 
 
+def _hang_limit_s(old: Answers) -> float:
+    """The slowest answer may be a long poll's. It counts less, since it is more often that of a cold start."""
+    if not old.served:
+        return HANG_S
+    return max(HANG_S, HANG_FACTOR * _typical_s(old), LONG_POLL_FACTOR * max(old.times))
+
+
 def _late(record: Record, now: float) -> int:
-    limit_s = max(HANG_S, HANG_FACTOR * max(record.old.times, default=0.0))
+    limit_s = _hang_limit_s(record.old)
     return sum(now - began_at >= limit_s for began_at in record.waiting)
 
 
@@ -203,7 +211,7 @@ def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[st
         if is_users_write and not record.old.total and not switch.allows(route.path, 403):
             yield "unsettled", f"{route} was refused every time, and the old version got no such request"
         is_waiting = len(record.waiting) >= least and now > record.waiting[0] + 1
-        if is_waiting and max(record.old.times, default=0.0) < HANG_S and not switch.is_rollback:
+        if is_waiting and _hang_limit_s(record.old) < QUIET_WATCH_S and not switch.is_rollback:
             yield "doubt" if now < record.waiting[-1] + QUIET_WATCH_S else "unsettled", f"{route} got no response"
 
 

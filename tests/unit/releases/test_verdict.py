@@ -135,6 +135,19 @@ def test_long_poll_is_no_hang(pace, is_worse):
     assert [bool(judge(evidence, Switch("", "", "", ""), now).why_worse) for now in (9, 30)] == [False, is_worse]
 
 
+@pytest.mark.parametrize(("slowest_pace", "is_hang"), [(7, True), (8, True), (9, False)], ids=["3 s", "10 s", "30 s"])
+def test_cold_start_of_the_old_version_hides_no_hang(slowest_pace, is_hang):
+    """An answer that took longer than a hang shows a long poll, however quick the others were."""
+    evidence, switch = Evidence(), Switch("", "", "", "")
+    history = {"answered/2/200/3/0/0/GET::00:/": 20, f"answered/2/200/{slowest_pace}/0/0/GET::00:/": 2}
+    evidence.note_old(Sample(22, 0), history, {2})
+    evidence.note_new(NOTHING, {"sent/GET::00:/": 3}, {1}, 0)
+    early, late = judge(evidence, switch, 9), judge(evidence, switch, QUIET_WATCH_S - 1)
+    assert not early.why_worse
+    assert early.watch_length_s(None) == (MAX_WATCH_S if is_hang else MIN_WATCH_S)
+    assert bool(late.why_worse) is is_hang
+
+
 @pytest.mark.parametrize(("served", "is_worse"), [(0, True), (20, False)])
 def test_without_routes_only_refusals_in_the_place_of_visits_count(served, is_worse):
     evidence = Evidence(switched_at=0)
