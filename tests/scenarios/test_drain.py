@@ -246,7 +246,8 @@ async def test_drain_with_wait_returns_when_the_last_request_has_finished(cluste
         assert hasty.code == 10
         assert re.search(r"web1: balancer: [1-9]\d* in progress", hasty.stderr), hasty.stderr
         assert not patient.done()
-    fine(await patient)
+    ended = await patient
+    assert ended.code == 0, ended.stderr
     assert (await cluster.rosterd(balancer, "ready", "--wait", "web1")).code == 0
     for name in ("balancer", "balancer2"):
         server = await server_of(cluster, name, "web1")
