@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import socket
+import time
 from contextlib import ExitStack
 
 import pytest
 
+from rosterd.releases.verdict import MIN_WATCH_S
 from tests.support import deploying
 from tests.support.deploying import DECLARED, Run, ask, failed, visitors
 
@@ -75,6 +77,17 @@ def test_each_route_is_judged_by_the_old_version(cluster, rules):
             balancer.until(lambda: len(balancer.daemon.events("deploy.undone")) == 2, "the verdict")
         assert run.finish() == 1, run.messages
         assert "3 unanswered (GET /slow)" in run.messages
+
+
+def test_watch_begins_again_when_a_restart_has_erased_its_evidence(cluster):
+    [balancer], site = cluster(replicas=1)
+    run = Run(site, "2", options=[]).until("gets all requests").until("watching for up to")
+    assert balancer.daemon.end() == 0
+    restarted_at = time.monotonic()
+    balancer.daemon.start()
+    run.until("not worse")
+    assert time.monotonic() - restarted_at >= MIN_WATCH_S, run.messages
+    assert run.finish() == 0, run.messages
 
 
 def test_release_may_close_writes_and_change_its_name(cluster):

@@ -47,6 +47,8 @@ from rosterd_node.sites import tags_in
 JUDGE_FOR_S: Final = 600.0
 """After `rosterd-deploy` has died, the old version's error rate is a measure for this long."""
 
+_EVIDENCE_LOST: Final = Verdict(notes={"doubt": "a balancer has started during the watch"})
+
 
 @dataclass(frozen=True, slots=True)
 class Scene:
@@ -97,6 +99,12 @@ class DeployWatch:
     _verdicts: dict[str, Verdict] = field(default_factory=dict)
     _tally: Tally = field(default_factory=Tally)
     _table: Mapping[str, int] = field(default_factory=dict)
+    _resumed_at: float | None = None
+    """When this balancer started in the middle of the watch, until it has seen a whole one. Evidence is not stored."""
+
+    def __post_init__(self) -> None:
+        if self.switch.phase is Phase.SWITCHED:
+            self._resumed_at = self.heard_at
 
     def is_abandoned(self, now: float) -> bool:
         return not self.switch.holder or now >= self.heard_at + LEASE_S
@@ -239,6 +247,10 @@ class DeployWatch:
                 self._count(service, _of_service(gains, service), now)
             elif HISTORY in reading.tables or TRIAL not in reading.tables:
                 self.evidence[service] = self._history(service, reading, usual.get(service, Usual()))
+        if self._resumed_at is not None:
+            length_s = Verdict.sum_of(self._verdicts.values()).watch_length_s(self.switch.watch_s or None)
+            if now >= self._resumed_at + length_s:
+                self._resumed_at = None
 
     def _history(self, service: str, reading: Reading, usual: Usual) -> Evidence:
         """The old servers are not always named yet, so those that were there before stand for them."""
@@ -272,6 +284,8 @@ class DeployWatch:
 
     @property
     def verdict(self) -> Verdict:
+        if self._resumed_at is not None and self.counted_services:
+            return Verdict.sum_of((_EVIDENCE_LOST, *self._verdicts.values()))
         return Verdict.sum_of(self._verdicts.values())
 
     def why_worse(self, now: float) -> str:
