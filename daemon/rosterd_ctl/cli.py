@@ -11,14 +11,16 @@ from typing import Any, Final
 
 import click
 
-from rosterd_ctl import cluster, operate, release
-from rosterd_ctl.checkout import Checkout, Selection, Targets
+from rosterd_ctl import operate
+from rosterd_ctl.cluster import setup as cluster
 from rosterd_ctl.console import interrupt_on_signals, say
-from rosterd_ctl.engine import FAILURES, cause_of, connect
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hosts import balancer_among, reachable
 from rosterd_ctl.logs import show_logs
-from rosterd_ctl.switch import Judging
+from rosterd_ctl.project.checkout import Checkout, Selection, Targets
+from rosterd_ctl.release import commands as release
+from rosterd_ctl.release.switch import Judging
+from rosterd_ctl.remote.engine import FAILURES, cause_of, connect
+from rosterd_ctl.remote.hosts import balancer_among, reachable
 from rosterd_node.route_syntax import check_path
 
 Command = Callable[..., None]

@@ -12,11 +12,11 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.checkout import Targets
 from rosterd_ctl.console import harmless
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hosts import BALANCER, Host, reachable
-from rosterd_ctl.running import Container, container_in
+from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.remote.hosts import BALANCER, Host, reachable
+from rosterd_ctl.remote.running import Container, container_in
 
 OWN_CONTAINERS: Final = (BALANCER, "rosterd-agent", "rosterd-registrar")
 LOOK_AGAIN_S: Final = 2.0

@@ -11,20 +11,22 @@ from pathlib import Path
 
 import click
 
-from rosterd_ctl import history, settings
-from rosterd_ctl.checkout import Checkout, Targets
+from rosterd_ctl.cluster import settings
 from rosterd_ctl.console import confirm, print_table, say
-from rosterd_ctl.drift import drift
-from rosterd_ctl.engine import in_parallel
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.history import Release
-from rosterd_ctl.hosts import BALANCER, balancer_among, members, reachable
-from rosterd_ctl.running import lock_of
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.checkout import Checkout, Targets
+from rosterd_ctl.release import history
+from rosterd_ctl.release.drift import drift
+from rosterd_ctl.release.history import Release
+from rosterd_ctl.release.survey import survey
+from rosterd_ctl.remote.hosts import BALANCER, balancer_among, members, reachable
+from rosterd_ctl.remote.running import lock_of
 
 
 def show_history(targets: Targets, *, as_json: bool) -> None:
     with contextlib.ExitStack() as stack:
-        found = in_parallel(lambda host: host.survey(targets.project), reachable(targets.urls, stack))
+        found = in_parallel(lambda host: survey(host, targets.project), reachable(targets.urls, stack))
     releases = history.newest(copy for _, copy in found).releases
     if as_json:
         public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to")
@@ -52,7 +54,7 @@ def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
         exit_code = subprocess.call(command, env=balancer_among(hosts).engine.environ)
         if arguments[0] != "status" or not targets.name:
             return exit_code
-        found = in_parallel(lambda host: host.survey(targets.project), hosts)
+        found = in_parallel(lambda host: survey(host, targets.project), hosts)
     if any(
         each.name == lock_of(targets.project) and each.is_running for state, _ in found for each in state.neighbours
     ):

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_ctl.checkout import Checkout, Selection
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project import Storage
-from rosterd_ctl.sources import Sources
+from rosterd_ctl.project.checkout import Checkout, Selection
+from rosterd_ctl.project.model import Storage
+from rosterd_ctl.project.sources import Sources
 from testbed.containers.lab import needs_lab
 
 pytestmark = needs_lab

@@ -2,9 +2,9 @@
 
 import pytest
 
-from rosterd_ctl.history import Outcome, Release
-from rosterd_ctl.leftovers import leftovers, outcome_of
-from rosterd_ctl.running import RELEASE, SERVICE, Container
+from rosterd_ctl.release.history import Outcome, Release
+from rosterd_ctl.release.leftovers import leftovers, outcome_of
+from rosterd_ctl.remote.running import RELEASE, SERVICE, Container
 from tests.unit.ctl.world import World
 
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.drift import drift
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.history import RESTORABLE, Outcome, history_in
-from rosterd_ctl.plan import Action
-from rosterd_ctl.project import Image, Mount, Port, Storage
-from rosterd_ctl.running import CONFIG_HASH, Container
+from rosterd_ctl.project.model import Image, Mount, Port, Storage
+from rosterd_ctl.release.drift import drift
+from rosterd_ctl.release.history import RESTORABLE, Outcome, history_in
+from rosterd_ctl.release.plan import Action
+from rosterd_ctl.remote.running import CONFIG_HASH, Container
 from tests.unit.ctl.world import World, bind, port, volume
 
 RELEASE = ["migrate web1", "web web1 web2", "worker web1"]

@@ -6,11 +6,12 @@ from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 
-from rosterd_ctl.history import History, Outcome, Release, history_in, text_of
-from rosterd_ctl.plan import Request, plan_of
-from rosterd_ctl.project import COMPLETED, Image, Kind, project_of
-from rosterd_ctl.running import SERVICE, Container, HostState
-from rosterd_ctl.sources import Sources
+from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.project.model import COMPLETED, Image, Kind
+from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release.history import History, Outcome, Release, history_in, text_of
+from rosterd_ctl.release.plan import Request, plan_of
+from rosterd_ctl.remote.running import SERVICE, Container, HostState
 
 
 def bind(source, target, *, read_only=False):

@@ -16,11 +16,12 @@ from urllib.parse import quote
 from docker.errors import APIError
 
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import FAILURES, cause_of, in_parallel
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.hosts import BALANCER, Host
-from rosterd_ctl.replacement import Replacement
-from rosterd_ctl.running import Container
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.release.replacement import Replacement
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_ctl.remote.running import Container
 from rosterd_node.registrar.swap import remove
 
 RENEW_S: Final = 3.0

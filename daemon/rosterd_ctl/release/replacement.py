@@ -7,15 +7,15 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from rosterd_ctl import compose
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import FAILURES, in_parallel
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.hosts import Host
-from rosterd_ctl.lock import Lock
-from rosterd_ctl.plan import Step
-from rosterd_ctl.project import Document
-from rosterd_ctl.running import Container, container_in
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.release.plan import Step
+from rosterd_ctl.remote.engine import FAILURES
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.running import Container, container_in
 from rosterd_node.registrar.swap import Swap, stop
 
 STEADY_S: Final = 10.0
@@ -50,7 +50,7 @@ class Replacement:
             before = {each.id: each for each in host.containers(self.project, self.name)}
             wanted = self.step.replicas.get(host.name, 0)
             if wanted:
-                compose.create(host.engine, documents[host.name], self.name, len(before) + wanted)
+                host.engine.create(documents[host.name], self.name, len(before) + wanted)
             new = [each.id for each in host.containers(self.project, self.name) if each.id not in before]
             if len(new) != wanted:
                 raise CtlError(f"Compose has created {len(new)} of {wanted} containers of {self.name} on {host.name}")

@@ -18,12 +18,13 @@ from typing import IO, Final
 
 from docker.errors import APIError
 
-from rosterd_ctl import compose
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import Engine, in_parallel
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.image_archive import write_without_layers
-from rosterd_ctl.project import Document, Image
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project import compose
+from rosterd_ctl.project.model import Document, Image
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.image_archive import write_without_layers
 from rosterd_node.registrar.containers import exposed_ports
 
 BUILDS: Final = "rosterd.invalid/build"

@@ -12,14 +12,14 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from rosterd_ctl.console import ignore_interrupts, say
-from rosterd_ctl.engine import FAILURES, cause_of
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.history import Outcome
-from rosterd_ctl.journal import Journal
-from rosterd_ctl.plan import Action, Plan, Step
-from rosterd_ctl.project import Document, Kind
-from rosterd_ctl.replacement import STEADY_S, Replacement
-from rosterd_ctl.switch import Run, Switch
+from rosterd_ctl.project.model import Document, Kind
+from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.plan import Action, Plan, Step
+from rosterd_ctl.release.replacement import STEADY_S, Replacement
+from rosterd_ctl.release.switch import Run, Switch
+from rosterd_ctl.remote.engine import FAILURES, cause_of
 
 POLL_S: Final = 0.25
 REMIND_S: Final = 15.0

@@ -16,10 +16,10 @@ from typing import Final
 
 import yaml
 
-from rosterd_ctl import compose
-from rosterd_ctl.engine import in_parallel, run
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project import Document
+from rosterd_ctl.jobs import in_parallel, run
+from rosterd_ctl.project import compose
+from rosterd_ctl.project.model import Document
 
 EXTENSION: Final = "x-rosterd"
 OWN_ENGINE: Final = ""

@@ -16,13 +16,13 @@ from typing import Final
 
 from docker.types import LogConfig
 
+from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import Engine, files_in
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hosts import BALANCER, Host
-from rosterd_ctl.own_images import REGISTRAR_IMAGE
-from rosterd_ctl.project import Document
-from rosterd_ctl.running import ROOT
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.engine import Engine, files_in
+from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_ctl.remote.running import ROOT
 
 LOCAL: Final = "rosterd"
 ON_HOST: Final = f"{ROOT}/settings"

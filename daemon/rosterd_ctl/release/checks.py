@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
-from rosterd_ctl.definitions import Definitions
-from rosterd_ctl.placement import shipped_path
-from rosterd_ctl.project import Document, Kind, Port, Service, Storage
-from rosterd_ctl.running import PROJECT, Container, HostState
+from rosterd_ctl.project.model import Document, Kind, Port, Service, Storage
+from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.placement import shipped_path
+from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
 from rosterd_node.tag_names import ALLOW, RULES

@@ -14,9 +14,9 @@ from typing import IO, Final, cast
 from docker.errors import APIError
 
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hosts import Host
-from rosterd_ctl.running import folder_of, lock_of
-from rosterd_ctl.ssh import ENGINE_SOCKET
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import folder_of, lock_of
+from rosterd_ctl.remote.ssh import ENGINE_SOCKET
 from rosterd_node.registrar import guard
 from rosterd_node.registrar.swap import Swap
 

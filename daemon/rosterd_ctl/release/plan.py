@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
-from rosterd_ctl import checks
-from rosterd_ctl.definitions import Definitions
-from rosterd_ctl.drift import drift
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.history import History
-from rosterd_ctl.placement import place, shipped_path
-from rosterd_ctl.project import Kind, Project, Service, Storage
-from rosterd_ctl.running import CONFIG_HASH, DIGEST, Container, HostState
+from rosterd_ctl.project.model import Kind, Project, Service, Storage
+from rosterd_ctl.release import checks
+from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.drift import drift
+from rosterd_ctl.release.history import History
+from rosterd_ctl.release.placement import place, shipped_path
+from rosterd_ctl.remote.running import CONFIG_HASH, DIGEST, Container, HostState
 
 
 class Action(Enum):

@@ -15,27 +15,18 @@ from typing import Final
 
 from docker.utils import decode_json_header
 
-from rosterd_ctl import history
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import Engine, connect, in_parallel
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.history import History
-from rosterd_ctl.images import fingerprint_of
-from rosterd_ctl.project import Storage
-from rosterd_ctl.running import (
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.running import (
     PROJECT,
     ROOT,
     SERVICE,
     Container,
-    HostState,
     container_in,
-    environment_in,
-    folder_of,
-    neighbour_in,
 )
-from rosterd_ctl.sources import SEEDED_AT
 from rosterd_node.hosts import config
-from rosterd_node.registrar.guard import HISTORY
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"
@@ -60,33 +51,6 @@ class Host:
         inspected = (self.engine.container(each["Id"]) for each in listed)
         return [container_in(each) for each in inspected if each]
 
-    def survey(self, project: str) -> tuple[HostState, History]:
-        engine, path = self.engine, f"{folder_of(project)}/{HISTORY}"
-        containers = self.containers(project)
-        with engine.mounted(self.image, ROOT) as window:
-            stored = engine.read(window, path)
-            own = History() if stored is None else history.history_in(stored, f"{path} on {self.name}")
-            paths = {mount.source for each in containers for mount in each.mounts.values()}
-            paths.update(own.layout.paths.get(self.name, {}).values())
-            seeded = [each for each in paths if each.startswith(f"{folder_of(project)}/{Storage.SEEDED}/")]
-            untouched = frozenset(each for each in seeded if self._changed_at(window, each) in (SEEDED_AT, None))
-        images = {each: found for each in {one.image_id for one in containers} if (found := engine.image(each))}
-        everything = map(neighbour_in, engine.api.containers(all=True))
-        state = HostState(
-            name=self.name,
-            url=self.url,
-            address=self.address,
-            has_balancer=bool(self.settings),
-            containers=tuple(containers),
-            neighbours=tuple(each for each in everything if each.labels.get(PROJECT) != project),
-            fingerprints={key: fingerprint_of(each) for key, each in images.items()},
-            image_environments={key: environment_in(each) for key, each in images.items()},
-            volumes={each["Name"]: each for each in engine.api.volumes()["Volumes"] or ()},
-            networks={each["Name"]: each for each in engine.api.networks()},
-            untouched=untouched,
-        )
-        return state, own
-
     def shipped(self, path: str) -> bytes | None:
         """Return the archive of files that have travelled here."""
         with self.engine.mounted(self.image, ROOT) as window:
@@ -110,7 +74,7 @@ class Host:
     def _is_whole(self, window: str, path: str) -> bool:
         return self.engine.read(window, f"{path}.whole") is not None
 
-    def _changed_at(self, window: str, path: str) -> float | None:
+    def changed_at(self, window: str, path: str) -> float | None:
         """The SDK has no call for the status of a file alone, and this one may be a large database."""
         api = self.engine.api
         url = f"{api.base_url}/v{api.api_version}/containers/{window}/archive"

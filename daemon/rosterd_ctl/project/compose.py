@@ -9,17 +9,17 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from rosterd_ctl.engine import Engine, run
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.project import Document
+from rosterd_ctl.jobs import run
+from rosterd_ctl.project.model import Document
 
 _COMMAND = ("docker", "compose", "--env-file", os.devnull, "--file", "-")
 
 
-def create(engine: Engine, document: Document, service: str, total: int) -> None:
+def create(environ: Mapping[str, str], document: Document, service: str, total: int) -> None:
     """Create containers until a service has `total`. None is started, stopped or changed."""
     command = [*_COMMAND, "up", "--no-start", "--no-deps", "--no-recreate", "--scale", f"{service}={total}", service]
-    done = run(command, _environ(engine.environ), _text_of(document))
+    done = run(command, _environ(environ), _text_of(document))
     if done.returncode:
         raise CtlError(f"Compose cannot create {service}:\n{done.stderr.strip()}")
 

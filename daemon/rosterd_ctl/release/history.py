@@ -14,8 +14,8 @@ from typing import Final
 from pydantic import TypeAdapter
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project import Project
-from rosterd_ctl.running import Container, HostState
+from rosterd_ctl.project.model import Project
+from rosterd_ctl.remote.running import Container, HostState
 
 VERSION: Final = 1
 RESTORABLE: Final = 5

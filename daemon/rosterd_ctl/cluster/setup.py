@@ -13,17 +13,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final, cast
 
-from rosterd_ctl import images, own_images, settings
-from rosterd_ctl.checkout import Checkout, Targets
+from rosterd_ctl.cluster import own_images, settings
+from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import confirm, say
-from rosterd_ctl.engine import Engine, connect
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at, platform_of
-from rosterd_ctl.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
-from rosterd_ctl.project import Document
+from rosterd_ctl.project.checkout import Checkout, Targets
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote import images
+from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at, platform_of
 from rosterd_node.hosts import config
 
-SCRIPT: Final = Path(__file__).with_name("rosterd-host")
+SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 _SENT: Final = {BALANCER_IMAGE: "rosterd.invalid/setup:balancer", REGISTRAR_IMAGE: "rosterd.invalid/setup:registrar"}
 """The images get their usual names only on a host's turn, so that a refused setup leaves nothing for `up` to find."""
 

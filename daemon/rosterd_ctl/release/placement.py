@@ -5,15 +5,15 @@ One rule stands above the Compose file: data stays where it is. What would move 
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
-from pathlib import PurePosixPath
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.history import Layout
-from rosterd_ctl.project import Kind, Mount, Project, Service, Storage
-from rosterd_ctl.running import HostState, folder_of
+from rosterd_ctl.project.model import Kind, Mount, Project, Service, Storage
+from rosterd_ctl.release.history import Layout
+from rosterd_ctl.remote.running import HostState, folder_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,17 +168,18 @@ def _paths_in_use(project: str, services: Sequence[Service], host: HostState) ->
 def _new_path(project: str, mount: Mount, known: Mapping[str, str], host: HostState) -> str:
     if mount.storage is Storage.SEEDED:
         return shipped_path(project, mount)
-    source = PurePosixPath(mount.source)
-    for parent in source.parents:
-        if str(parent) in known:
-            return str(known[str(parent)] / source.relative_to(parent))
+    parts = [part for part in mount.source.split("/") if part != "."]
+    for depth in reversed(range(len(parts))):
+        parent = "/".join(parts[:depth]) or "."
+        if parent in known:
+            return posixpath.join(known[parent], *parts[depth:])
     if mount.has_local_content:
         raise Refused(
             f"{mount.source} has content here, but would be a new, empty folder on {host.name}. If it is only read, "
             "add :ro to its mounts. If it is data, copy it to that host and mount it by its absolute path. "
             "To begin with an empty one, move it away for this deploy"
         )
-    inside = "/".join("_parent" if part == ".." else part for part in source.parts)
+    inside = "/".join("_parent" if part == ".." else part for part in parts)
     return f"{folder_of(project)}/{Storage.DATA}/{inside}"
 
 

@@ -13,10 +13,10 @@ from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import Engine
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.images import fingerprint_of, is_for
-from rosterd_ctl.project import Document
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.images import fingerprint_of, is_for
 
 BALANCER_IMAGE: Final = "rosterd-balancer"
 REGISTRAR_IMAGE: Final = "rosterd-registrar"

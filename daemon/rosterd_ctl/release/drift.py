@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from rosterd_ctl.history import History
-from rosterd_ctl.project import Kind
-from rosterd_ctl.running import HostState
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.history import History
+from rosterd_ctl.remote.running import HostState
 
 
 def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project import Document, Mount, Storage
+from rosterd_ctl.project.model import Document, Mount, Storage
 
 SEEDED_AT: Final = 1_000_000_000
 """A seeded file has this time until an app writes it."""

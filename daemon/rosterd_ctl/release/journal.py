@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from rosterd_ctl.console import say
-from rosterd_ctl.engine import FAILURES, cause_of, in_parallel
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.history import History, Layout, Outcome, Release, text_of
-from rosterd_ctl.hosts import Host
-from rosterd_ctl.leftovers import leftovers, outcome_of
-from rosterd_ctl.lock import Lock
-from rosterd_ctl.project import RELEASE_IMAGES, Kind, Service
-from rosterd_ctl.running import Container
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.model import RELEASE_IMAGES, Kind, Service
+from rosterd_ctl.release.history import History, Layout, Outcome, Release, text_of
+from rosterd_ctl.release.leftovers import leftovers, outcome_of
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.running import Container
 from rosterd_node.registrar.swap import remove
 
 

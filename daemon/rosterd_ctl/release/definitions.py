@@ -6,9 +6,9 @@ import hashlib
 import json
 from dataclasses import dataclass
 
-from rosterd_ctl.placement import Placement, mounts_on
-from rosterd_ctl.project import Document, Mount, Project, Service, Storage
-from rosterd_ctl.running import DIGEST, IMAGE, RELEASE, HostState
+from rosterd_ctl.project.model import Document, Mount, Project, Service, Storage
+from rosterd_ctl.release.placement import Placement, mounts_on
+from rosterd_ctl.remote.running import DIGEST, IMAGE, RELEASE, HostState
 
 
 @dataclass(frozen=True, slots=True)

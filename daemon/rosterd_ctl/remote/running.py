@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from rosterd_ctl.project import Document, Mount, Port, Storage
+from rosterd_ctl.project.model import Document, Mount, Port, Storage
 
 PROJECT: Final = "com.docker.compose.project"
 SERVICE: Final = "com.docker.compose.service"

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rosterd_ctl.history import Outcome, Release
-from rosterd_ctl.project import Kind
-from rosterd_ctl.running import Container
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.history import Outcome, Release
+from rosterd_ctl.remote.running import Container
 
 
 def leftovers(release: Release, containers: Sequence[Container]) -> list[Container]:

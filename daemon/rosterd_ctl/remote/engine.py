@@ -6,25 +6,22 @@ import contextlib
 import io
 import json
 import os
-import subprocess
 import tarfile
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
 from docker.utils import kwargs_from_env, parse_repository_tag
 from urllib3.exceptions import HTTPError
 
-from rosterd_ctl import ssh
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.project import Document
-
-T = TypeVar("T")
-R = TypeVar("R")
+from rosterd_ctl.jobs import run
+from rosterd_ctl.project import compose
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote import ssh
 
 FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 """What any call to an engine may raise."""
@@ -57,6 +54,10 @@ class Engine:
             return dict(self.api.inspect_container(name))
         except NotFound:
             return None
+
+    def create(self, document: Document, service: str, total: int) -> None:
+        """Have Compose create containers until a service has `total`."""
+        compose.create(self.environ, document, service, total)
 
     def tag(self, image: str, name: str) -> None:
         repository, tag = parse_repository_tag(name)
@@ -128,28 +129,9 @@ def _variables_of_context(name: str) -> dict[str, str]:
     return variables
 
 
-def run(
-    command: Sequence[str], environ: Mapping[str, str] | None = None, text: str = "", folder: Path | None = None
-) -> subprocess.CompletedProcess[str]:
-    """Run a program to its end, with `text` as its input."""
-    try:
-        return subprocess.run(
-            command, env=environ, input=text, cwd=folder, capture_output=True, errors="replace", check=False
-        )
-    except FileNotFoundError:
-        raise Refused(f"this machine lacks the command `{command[0]}`: install it") from None
-
-
 def files_in(archive: bytes) -> dict[str, bytes]:
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         return {each.name: file.read() for each in tar if each.isfile() and (file := tar.extractfile(each))}
-
-
-def in_parallel(job: Callable[[T], R], items: Iterable[T]) -> list[R]:
-    """Raise the first error, but only once all jobs have ended."""
-    with ThreadPoolExecutor(32) as pool:
-        futures = [pool.submit(job, each) for each in items]
-    return [each.result() for each in futures]
 
 
 def cause_of(error: BaseException) -> str:

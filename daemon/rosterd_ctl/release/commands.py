@@ -7,22 +7,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
-from rosterd_ctl import history, images
-from rosterd_ctl.checkout import Checkout, Targets
 from rosterd_ctl.console import confirm, print_table, say
-from rosterd_ctl.definitions import Definitions
-from rosterd_ctl.engine import Engine, connect, in_parallel
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.history import Outcome, Release
-from rosterd_ctl.hosts import Host, balancer_among, members, platform_of
-from rosterd_ctl.journal import Journal
-from rosterd_ctl.lock import Lock, locked
-from rosterd_ctl.placement import shipped_path
-from rosterd_ctl.plan import Action, Plan, Request, Step, plan_of
-from rosterd_ctl.project import Image, Kind, project_of
-from rosterd_ctl.rollout import Rollout, recover
-from rosterd_ctl.sources import Sources
-from rosterd_ctl.switch import Judging, Run
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.checkout import Checkout, Targets
+from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.project.model import Image, Kind
+from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release import history
+from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.history import Outcome, Release
+from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.placement import shipped_path
+from rosterd_ctl.release.plan import Action, Plan, Request, Step, plan_of
+from rosterd_ctl.release.rollout import Rollout, recover
+from rosterd_ctl.release.survey import survey
+from rosterd_ctl.release.switch import Judging, Run
+from rosterd_ctl.remote import images
+from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.hosts import Host, balancer_among, members, platform_of
+from rosterd_ctl.remote.lock import Lock, locked
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +136,7 @@ class _Releaser:
         return Run(self._project, self._checkout.person(), self.hosts, self._balancer, self._options.judging)
 
     def _survey(self) -> None:
-        found = in_parallel(lambda host: host.survey(self._project), self.hosts)
+        found = in_parallel(lambda host: survey(host, self._project), self.hosts)
         self.states = [state for state, _ in found]
         self.history = history.newest(copy for _, copy in found)
 

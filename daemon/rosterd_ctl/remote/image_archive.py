@@ -10,7 +10,7 @@ import tarfile
 from pathlib import Path
 from typing import IO, Final, cast
 
-from rosterd_ctl.project import Document
+from rosterd_ctl.project.model import Document
 
 _OCI: Final = "application/vnd.oci.image"
 

@@ -1,0 +1,1 @@
+"""`rosterctl setup`: rosterd's own containers, images and settings."""

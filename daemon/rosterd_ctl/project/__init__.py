@@ -1,0 +1,1 @@
+"""What the user has written: the Compose files, and the project that they describe."""

@@ -1,0 +1,1 @@
+"""Releases: their plan, their rollout, and their history."""
