@@ -1,0 +1,40 @@
+"""What the balancers make of a project's containers, as values. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+SHORT_ID: Final = 12
+"""The balancers know a container by so many characters of its id."""
+
+
+@dataclass(frozen=True, slots=True)
+class Server:
+    """A container that a balancer knows, also if its host is down. `service` is its name in the Compose file."""
+
+    id: str
+    host: str
+    service: str
+    served_by: frozenset[str] = frozenset()
+    """The balancers on which it passes its health check, and may get requests."""
+    is_closed: bool = False
+    """A person has drained it, or has put it or its site into maintenance."""
+    is_drained: bool = False
+    """It is closed by a state of its own or of its host, which a new container would not have."""
+    problem: str = ""
+    """Why a balancer does not serve it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Serving:
+    """`balancers` are those that have answered, and `silent` has the reason for each of the others."""
+
+    servers: tuple[Server, ...] = ()
+    balancers: frozenset[str] = frozenset()
+    silent: Mapping[str, str] = field(default_factory=dict)
+    alive_hosts: frozenset[str] = frozenset()
+
+    def server(self, container_id: str) -> Server | None:
+        return next((server for server in self.servers if server.id == container_id[:SHORT_ID]), None)
