@@ -25,6 +25,8 @@ class Server:
     """It is closed by a state of its own or of its host, which a new container would not have."""
     problem: str = ""
     """Why a balancer does not serve it."""
+    is_retired: bool = False
+    """It never gets a request again, so no release can use it. It may have been removed since."""
 
 
 @dataclass(frozen=True, slots=True)

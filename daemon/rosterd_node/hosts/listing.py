@@ -37,6 +37,8 @@ COMPOSE = "registrar.compose"
 SINCE = "registrar.since"
 """The Unix time at which the host's first container of this role was created."""
 IMAGE, RELEASE = "registrar.image", "registrar.release"
+RETIRED = "registrar.retired"
+"""A balancer gives this tag to a container that any host has called retired."""
 
 PATH = "/v1/containers"
 LONG_POLL_S = 5.0

@@ -1,0 +1,62 @@
+"""Asks the balancers what they serve, and tells the cluster which containers are retired."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Sequence
+from functools import partial
+from typing import Final
+
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.balancer_views import View, serving_in
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
+from rosterd_ctl.remote.serving import SHORT_ID, Serving
+
+NO_SUCH_MODULE: Final = 1
+"""The exit code of `python -m`."""
+
+
+def serving(hosts: Sequence[Host], project: str, skipped: Collection[str] = ()) -> Serving:
+    """Ask the balancers of these hosts. A balancer has the name of its host."""
+    views: dict[str, View] = {}
+    silent: dict[str, str] = {}
+
+    def look_at(host: Host) -> None:
+        try:
+            views[host.name] = _view_of(host)
+        except FAILURES as error:
+            silent[host.name] = cause_of(error)
+
+    in_parallel(look_at, [host for host in hosts if host.settings and host.name not in skipped])
+    return serving_in(views, silent, project, skipped)
+
+
+def retire(host: Host, container_ids: Collection[str]) -> bool:
+    """Have a host tell all balancers, for good, that these containers of any host must get no requests.
+
+    Return False if the host's rosterd is too old for that. Raises one of `FAILURES` if the host has not stored them.
+    """
+    short_ids = sorted(container_id[:SHORT_ID] for container_id in container_ids)
+    exit_code, _, errors = host.engine.execute(AGENT, ["python", "-m", "rosterd_node.hosts.retire", *short_ids])
+    if exit_code not in (0, NO_SUCH_MODULE):
+        raise CtlError(f"{host.name} has not stored the retired containers: {errors.strip()}")
+    return exit_code == 0
+
+
+def _view_of(host: Host) -> View:
+    status, members = in_parallel(partial(_ask, host), ("status", "members"))
+    if not status["haproxy"]["reachable"]:
+        raise CtlError(f"HAProxy does not respond: {status['haproxy']['error']}")
+    return View(status, members["members"])
+
+
+def _ask(host: Host, command: str) -> Document:
+    """The exit code does not tell whether the daemon has responded: it is also 1 while any site is down."""
+    exit_code, output, errors = host.engine.execute(BALANCER, ["rosterd", command, "--json"])
+    try:
+        return dict(json.loads(output))
+    except ValueError:
+        raise CtlError(errors.strip() or f"`rosterd {command}` has ended with code {exit_code}") from None

@@ -1,0 +1,129 @@
+"""From the balancers' status and members to what they serve of a project. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.serving import Server, Serving
+from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
+from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """What `rosterd status` and `rosterd members` print on one balancer."""
+
+    status: Document
+    members: Sequence[Document]
+
+    @property
+    def alive_hosts(self) -> set[str]:
+        alive = (member["tags"] for member in self.members if member["status"] == "alive")
+        return {tags[HOST] for tags in alive if HOST in tags and LIST_PORT in tags}
+
+    def rows_of(self, member: Document) -> Iterator[tuple[Document, Document]]:
+        """Yield each service in which a member has a server, with that server."""
+        for service in self.status["services"]:
+            for row in service["servers"]:
+                if row["name"] == member["name"]:
+                    yield service, row
+
+
+def serving_in(views: Mapping[str, View], silent: Mapping[str, str], project: str, skipped: Collection[str]) -> Serving:
+    """`views` and `silent` are by the name of the balancer's host. `skipped` may also have Serf names."""
+    left_out = set(skipped)
+    for view in views.values():
+        balancers = (member for member in view.members if member["role"] == BALANCER)
+        left_out.update(member["node"] for member in balancers if member["name"] in skipped)
+
+    answering = frozenset(views.keys() - left_out)
+    servers: dict[str, Server] = {}
+    alive_hosts: set[str] = set()
+    for balancer in sorted(answering):
+        view = views[balancer]
+        alive_hosts |= view.alive_hosts
+        for member in _containers(view, project):
+            server = _server(balancer, view, member)
+            servers[server.id] = _united(servers.get(server.id, server), server)
+    reasons = {balancer: silent[balancer] for balancer in sorted(silent.keys() - left_out)}
+    return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts))
+
+
+def _containers(view: View, project: str) -> list[Document]:
+    """Return one member for each container, although each of its runs is a member."""
+    alive_hosts = view.alive_hosts
+    found: dict[str, Document] = {}
+    for member in view.members:
+        tags = member["tags"]
+        if not tags.get(COMPOSE, "").startswith(f"{project}/") or not {CONTAINER, HOST} <= tags.keys():
+            continue
+        if member["status"] != "left":
+            found[tags[CONTAINER]] = member
+        elif RETIRED in tags or tags[HOST] not in alive_hosts:  # a shutdown stops containers, and the boot starts them
+            found.setdefault(tags[CONTAINER], member)
+    return list(found.values())
+
+
+def _server(balancer: str, view: View, member: Document) -> Server:
+    tags, rows = member["tags"], list(view.rows_of(member))
+    state_tags = ["state", f"state.{member['role']}", *(f"state.{service['name']}" for service, _ in rows)]
+    has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
+    is_drained = has_state or any(row["manual_state"] for _, row in rows)
+    problem = next(_problems(view.status, member, rows), "")
+    return Server(
+        id=tags[CONTAINER],
+        host=tags[HOST],
+        service=tags[COMPOSE].partition("/")[2],
+        served_by=frozenset() if problem else frozenset({balancer}),
+        is_closed=is_drained or any(service["maintenance"] for service, _ in rows),
+        is_drained=is_drained,
+        problem=problem,
+        is_retired=RETIRED in tags,
+    )
+
+
+def _problems(status: Document, member: Document, rows: Sequence[tuple[Document, Document]]) -> Iterator[str]:
+    """Yield why a container is not served in all of its sites, the cause before its effects."""
+    name, tags = member["name"], member["tags"]
+    if RETIRED in tags:
+        yield "it is retired, since a deploy has replaced or undone it"
+    if not rows and member["status"] != "alive":
+        yield f"its host {tags[HOST]} does not respond"
+    is_routed_by_settings = {service["source"] for service, _ in rows} == {"settings"}
+    if not is_routed_by_settings:
+        yield from (error["reason"] for error in status["declaration_errors"] if name in error["members"])
+    yield from (barred["reason"] for barred in status["barred"] if barred["server"] == name)
+    if not rows:
+        yield f"no service has it as a server: see `rosterctl explain {member['node']}`"
+    for service, row in rows:
+        yield from _problems_in(service, row, tags)
+
+
+def _problems_in(service: Document, row: Document, tags: Mapping[str, str]) -> Iterator[str]:
+    """A weight of 0 is no problem in itself: the settings may keep a healthy server on standby."""
+    if service["maintenance"]:
+        yield f"{service['name']} is in maintenance"
+    if service["missing_auth_server"]:
+        yield f"{service['name']} is closed, since its auth server {service['missing_auth_server']} is missing"
+    state = row["out_by_agent"] or row["out_by_tracked"] or row["state"]
+    if state != "ready":
+        yield "Docker calls it unhealthy" if is_unhealthy(tags) else f"its state in {service['name']} is {state}"
+    if row["weight_reason"] == "deploy":
+        yield "a deploy gives the requests to the other version"
+    if not row["up"]:
+        yield row["down_reason"] or "it has not passed a health check yet"
+    if row["weight_reason"] == "ejected":
+        yield "it is ejected for its errors"
+
+
+def _united(first: Server, second: Server) -> Server:
+    return replace(
+        first,
+        served_by=first.served_by | second.served_by,
+        is_closed=first.is_closed or second.is_closed,
+        is_drained=first.is_drained or second.is_drained,
+        problem=first.problem or second.problem,
+        is_retired=first.is_retired or second.is_retired,
+    )
