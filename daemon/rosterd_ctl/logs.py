@@ -13,7 +13,7 @@ from typing import Final
 import click
 
 from rosterd_ctl.console import harmless
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import BALANCER, Host, reachable
 from rosterd_ctl.remote.running import Container, container_in
@@ -61,19 +61,25 @@ class _Log:
         self.container, self._host = container, host
         self._read_until = ""
         self._follower: threading.Thread | None = None
+        self._write_error: Exception | None = None
 
     def last_lines(self, count: int) -> list[tuple[str, str]]:
         return list(self._lines(f"--tail={count}"))
 
     def follow(self, *, is_running: bool) -> None:
+        if self._write_error:
+            raise self._write_error
         if self._follower is None or (is_running and not self._follower.is_alive()):
             self._follower = threading.Thread(target=self._print_new, daemon=True)
             self._follower.start()
 
     def _print_new(self) -> None:
-        with contextlib.suppress(BrokenPipeError):
-            for _, line in self._lines("--follow", f"--since={self._read_until}"):
+        for _, line in self._lines("--follow", f"--since={self._read_until}"):
+            try:
                 click.echo(line)
+            except (BrokenPipeError, CtlError) as error:
+                self._write_error = error
+                return
 
     def _lines(self, *options: str) -> Iterator[tuple[str, str]]:
         command, seen = ["docker", "logs", "--timestamps", *options, self.container.id], self._read_until

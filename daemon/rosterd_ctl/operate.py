@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,6 +14,7 @@ from rosterd_ctl.cluster import settings
 from rosterd_ctl.console import confirm, print_table, say
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.output import relay
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.release import history
 from rosterd_ctl.release.drift import drift
@@ -51,7 +51,7 @@ def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
         hosts = reachable(targets.urls, stack)
         terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
         command = ["docker", "exec", "--interactive", *terminal, BALANCER, "rosterd", *arguments]
-        exit_code = subprocess.call(command, env=balancer_among(hosts).engine.environ)
+        exit_code = relay(command, balancer_among(hosts).engine.environ)
         if arguments[0] != "status" or not targets.name:
             return exit_code
         found = in_parallel(lambda host: survey(host, targets.project), hosts)

@@ -1,0 +1,69 @@
+"""Output onto a full disk, and a restore from the archive that such a disk leaves."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from rosterd_ctl.cluster.setup import SCRIPT
+
+# Like the real one, it ignores a failed write. A container's shell runs in the test's folder.
+DOCKER = r"""#!/bin/sh
+for last; do :; done
+case $* in
+    *rosterd-upgrade) exit 1 ;;
+    run*"--entrypoint sh"*)
+        [ ! -e broken ] || exit 1
+        sh -ec "$(echo "$last" | sed 's,/var/lib,lib,; s,/tmp/,./,')" >output || exit
+        cat output ;;
+    run* | exec*) echo word ;;
+    *State.Status*) echo running ;;
+esac
+exit 0
+"""
+
+
+@pytest.fixture
+def host(tmp_path):
+    files = {"docker": DOCKER, "lib/cluster/host.json": "{}", "lib/cluster/keyring": "[]", "lib/rosterd/key": "old"}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    (tmp_path / "docker").chmod(0o755)
+
+    def run(words, archive=b""):
+        environ = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "TMPDIR": str(tmp_path)}
+        command = ["sh", "-c", f'sh "$0" {words}', SCRIPT]
+        return subprocess.run(command, cwd=tmp_path, env=environ, input=archive, capture_output=True, check=False)
+
+    return run
+
+
+@pytest.mark.parametrize("command", ["backup", "token", "token --balancer", "firewall", "init"])
+def test_script_fails_if_its_output_is_lost(host, command):
+    written = host(command)
+    assert (written.returncode, bool(written.stdout)) == (0, True)
+    assert host(f"{command} >/dev/full").returncode == 1
+
+
+def test_failure_of_docker_is_not_taken_for_a_changed_file(host, tmp_path):
+    (tmp_path / "broken").touch()
+    assert host("backup").returncode == 1
+
+
+@pytest.mark.parametrize(("length", "exit_code", "key"), [(0, 1, "kept"), (-4, 1, "kept"), (None, 0, "old")])
+def test_only_a_whole_archive_is_unpacked(host, tmp_path, length, exit_code, key):
+    archive, file = host("backup").stdout, tmp_path / "lib/rosterd/key"
+    file.write_text("kept")
+    assert (host("restore", archive[:length]).returncode, file.read_text()) == (exit_code, key)
+
+
+@pytest.mark.parametrize("statement", ["print('own')", "relay(['sh', '-c', 'echo relayed; exit 0'], os.environ)"])
+def test_rosterctl_fails_if_its_output_is_lost(statement):
+    program = f"import os; from rosterd_ctl.output import *; check_writes(); {statement}"
+    with Path("/dev/full").open("wb") as full:
+        done = subprocess.run([sys.executable, "-c", program], stdout=full, stderr=subprocess.PIPE, check=False)
+    assert done.returncode == 1
+    assert b"CtlError" in done.stderr.splitlines()[-1]
