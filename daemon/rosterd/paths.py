@@ -26,6 +26,10 @@ SETTINGS_VARIABLE = f"{ENV_PREFIX}SETTINGS"
 OVERRIDES_VARIABLE = f"{ENV_PREFIX}OVERRIDES"
 """Names optional files whose keys replace those of the settings file. These two variables are no keys."""
 
+LOCAL_SETTINGS = Path("/etc/rosterd/local/rosterd.toml")
+OPEN_PROJECTS = LOCAL_SETTINGS.with_name("open-projects.toml")
+"""`rosterctl setup` writes it after the loss of a balancer. It counts whichever release has created the container."""
+
 HOST_MAP_SUFFIX = ".hosts"
 """What the name of the map of host names has behind that of HAProxy's configuration file."""
 
@@ -53,4 +57,7 @@ ADMIN_LISTEN = "127.0.0.1:9780"
 
 def override_files(environ: Mapping[str, str]) -> tuple[Path, ...]:
     """Return the override files, whether or not they exist; a later one wins."""
-    return tuple(Path(name.strip()) for name in environ.get(OVERRIDES_VARIABLE, "").split(":") if name.strip())
+    files = [Path(name.strip()) for name in environ.get(OVERRIDES_VARIABLE, "").split(":") if name.strip()]
+    if LOCAL_SETTINGS in files and OPEN_PROJECTS not in files:
+        files.append(OPEN_PROJECTS)
+    return tuple(files)

@@ -16,6 +16,7 @@ from rosterd_ctl.cluster import setup as cluster
 from rosterd_ctl.console import interrupt_on_signals, say
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.logs import show_logs
+from rosterd_ctl.output import check_writes
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
 from rosterd_ctl.release import commands as release
 from rosterd_ctl.release.switch import Judging
@@ -131,12 +132,19 @@ def _of_release(command: Command) -> Command:
 
 @app.command(params=_project_options("-f", "--file"))
 @_yes
-def setup(*, yes: bool) -> None:
+@click.option(
+    "--open",
+    "opened",
+    metavar="PROJECT",
+    multiple=True,
+    help="After a balancer's loss, open this project too; * for all",
+)
+def setup(*, yes: bool, opened: Sequence[str]) -> None:
     """Make the hosts a cluster, send the settings, and upgrade rosterd.
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
     """
-    cluster.setup(Checkout(_selection()), yes=yes)
+    cluster.setup(Checkout(_selection()), yes=yes, opened=opened)
 
 
 @app.command(params=_project_options("-f", "--file"))
@@ -253,6 +261,7 @@ for _name, _summary in OF_HOST.items():
 
 def main() -> None:
     interrupt_on_signals()
+    check_writes()
     try:
         app(prog_name="rosterctl")
     except FAILURES as error:

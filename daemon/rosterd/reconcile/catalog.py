@@ -27,6 +27,7 @@ from rosterd.reconcile.heir_checks import Heir
 from rosterd.reconcile.watches.canary_watch import CanaryWatch
 from rosterd.releases.canary import withholding
 from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
+from rosterd.services.closed_projects import without_closed_projects
 from rosterd.services.declarers import Declarers, Demand
 from rosterd.services.handovers import Handover, handed_over, possible_handovers, with_history
 from rosterd.services.keys import tag_keys, word_of
@@ -94,6 +95,7 @@ def declared_once(revision: ConfigRevision, members: Table, served: ServersByBac
         sources.append(settlement.source(known.permits, declarers))
         claims = settlement.claims
     table = _without_unprotected(ServiceTable.of(revision.settings.services, *sources), known.tags, members, served)
+    table = without_closed_projects(table, revision.settings.policy.open_projects, members, served)
     table = without_futile_waits(table, members, claims, 0.0)
     return revision if table == revision.table else revision.with_services(table)
 
@@ -182,6 +184,7 @@ class Catalog:
             configured = each.revision.settings.services
             table = ServiceTable.of(configured, *self._declared(each, now))
             table = _without_unprotected(table, each.tags, members, served)
+            table = without_closed_projects(table, each.revision.settings.policy.open_projects, members, served)
             table = without_futile_waits(table, members, each.settlement.claims, now)
             table = with_shared_maintenance(table, each.settlement.claims, self.in_maintenance)
             if each.revision.settings.proxy.check_after_401 == "connect":

@@ -184,6 +184,7 @@ def json_of(settings: Settings, table: ServiceTable | None = None) -> Mapping[st
     table = table or ServiceTable.of(settings.services)
     services = list(map(_service, table.services))
     unused = {key for key in _LATER_POLICY if getattr(settings.policy, key) == PolicySettings.model_fields[key].default}
+    unused.add("open_projects")  # it has names, and a frame has the members that it bars
     found = {"policy": settings.policy.model_dump(mode="json", exclude=unused), "services": services}
     declared = [service.name for service in table.services if service.source == "declared"]
     return {**found, "declared": declared} if declared else found

@@ -48,13 +48,13 @@ def without_futile_waits(table: ServiceTable, members: Table, claims: Claims, no
 
     def settled(service: ServiceSettings) -> ServiceSettings:
         if service.name in removed and 0 < service.wait_for_server_s <= now - removed[service.name]:
-            return _without_room_to_wait(service)
+            return without_room_to_wait(service)
         return service
 
     return ServiceTable(tuple(replace(each, services=tuple(map(settled, each.services))) for each in table.sources))
 
 
 @once_for_each
-def _without_room_to_wait(service: ServiceSettings) -> ServiceSettings:
+def without_room_to_wait(service: ServiceSettings) -> ServiceSettings:
     """Unlike the time, this limit is only in the map, and so changes without a reload."""
     return service.model_copy(update={"max_waiting": 0})

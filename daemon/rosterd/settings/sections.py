@@ -126,6 +126,11 @@ class PolicySettings(Section):
         "a web server that runs there. Its other ports are barred, and so are those on which the balancer itself "
         "listens, even if listed here. For loopback addresses, networks decides",
     )
+    open_projects: tuple[str, ...] = Field(
+        ("*",),
+        description='Compose projects whose members may serve the sites that they declare, or "*" for all. A member '
+        "without a project counts by its role. `rosterctl setup` sets this key after the loss of the only balancer",
+    )
     stable_addresses: bool = Field(
         True,
         description="Whether a node's address stays its own when the node is gone. If false, as in the balancer image, "

@@ -16,6 +16,7 @@ from typing import Final
 
 from docker.types import LogConfig
 
+from rosterd_ctl.cluster import open_projects
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError, Refused
@@ -112,6 +113,7 @@ def check(engine: Engine, image: str, files: Files) -> None:
         return
     api = engine.api
     overrides = f"/etc/rosterd/compose.toml:/etc/rosterd/docker-host.toml:{IN_BALANCER}/{MAIN}"
+    overrides += f":{IN_BALANCER}/{open_projects.FILE}"  # an older image has to refuse what it would not keep closed
     container = api.create_container(
         image,
         entrypoint=["rosterd", "check"],

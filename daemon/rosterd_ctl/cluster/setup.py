@@ -8,12 +8,12 @@ from __future__ import annotations
 import contextlib
 import json
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final, cast
 
-from rosterd_ctl.cluster import own_images, settings
+from rosterd_ctl.cluster import open_projects, own_images, settings, succession
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import confirm, say
 from rosterd_ctl.errors import CtlError, Refused
@@ -23,6 +23,7 @@ from rosterd_ctl.remote import images
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at, platform_of
 from rosterd_node.hosts import config
+from rosterd_node.tags import NAME
 
 SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 _SENT: Final = {BALANCER_IMAGE: "rosterd.invalid/setup:balancer", REGISTRAR_IMAGE: "rosterd.invalid/setup:registrar"}
@@ -38,6 +39,8 @@ class _Machine:
     member: Host | None
     has_balancer: bool
     address: str
+    is_successor: bool = False
+    """It is a member, and takes the place of the cluster's lost balancer."""
 
     def __str__(self) -> str:
         return self.url or "this machine"
@@ -48,19 +51,30 @@ class _Machine:
 
     @property
     def must_rejoin(self) -> bool:
-        return self.member is not None and self.has_balancer and not self.member.settings
+        return self.member is not None and self.has_balancer and not self.member.settings and not self.is_successor
 
 
-def setup(checkout: Checkout, *, yes: bool) -> None:
+def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = ()) -> None:
+    """`opened` are further projects to open after the loss of a balancer."""
     targets = checkout.targets()
+    projects = _projects_to_open(targets, opened)
     with contextlib.ExitStack() as stack:
         engines = connect_all(targets.urls, stack)
         machines = _machines(targets, engines)
         local = stack.enter_context(connect(""))
         wanted = own_images.find_or_build(local, platform_of(list(engines.values())))
         balancers = [each.member for each in machines if each.member and each.member.settings]
-        edit = settings.Edit(settings.read_folder(checkout.folder / settings.LOCAL), balancers)
-        confirm([*edit.overwritten(), *_questions(machines, wanted)], yes=yes)
+        files = settings.read_folder(checkout.folder / settings.LOCAL)
+        successor = next((machine.member for machine in machines if machine.is_successor), None)
+        if successor:
+            edit = settings.Edit({**files, **open_projects.only(projects)}, ())
+            openings = list(succession.questions(successor, projects, files))
+        else:
+            edit = settings.Edit(files, balancers)
+            openings = list(_openings(balancers, edit, projects))
+        if opened and not openings:
+            say(f"note: no balancer on these hosts has closed {', '.join(opened)}")
+        confirm([*edit.overwritten(), *openings, *_questions(machines, wanted)], yes=yes)
         for name, image in wanted.items():
             receivers = {str(each): each.engine for each in machines if name in each.images}
             images.send(local, image["Id"], receivers, _SENT[name], name)
@@ -70,6 +84,10 @@ def setup(checkout: Checkout, *, yes: bool) -> None:
             machines, key=lambda each: (each.member is None or each.must_rejoin, not each.has_balancer)
         ):
             _bring_up(machine, machines, edit)
+        if successor:
+            say(f"note: point the DNS records of your sites to {successor.name}, and open its ports 80 and 443")
+        elif openings:
+            _open(_members(machines), projects)
         _warn_of_other_balancers(_members(machines))
     say("done: the hosts are ready for `rosterctl deploy`")
 
@@ -79,13 +97,17 @@ def _machines(targets: Targets, engines: Mapping[str, Engine]) -> list[_Machine]
     members = [each for each in found.values() if each]
     if len({each.engine.read(AGENT, str(config.KEY)) for each in members}) > 1:
         raise Refused("these hosts are in different clusters: take some out of theirs with `rosterctl leave --on HOST`")
+    successor_url = None
     if members and not any(each.settings for each in members):
-        raise Refused(f"the balancer of {members[0].name} is on another host: name that one in x-rosterd.balancers")
+        succession.require_no_balancer(members)
+        named = [member for member in members if member.url in targets.balancers]
+        successor_url = (named or members)[0].url
     machines = []
     for url, member in found.items():
         is_founder = not members and url == targets.hosts[0]
-        has_balancer = is_founder or url in targets.balancers or bool(member and member.settings)
-        machines.append(_Machine(url, engines[url], member, has_balancer, targets.addresses.get(url, "")))
+        is_successor = url == successor_url
+        has_balancer = is_founder or is_successor or url in targets.balancers or bool(member and member.settings)
+        machines.append(_Machine(url, engines[url], member, has_balancer, targets.addresses.get(url, ""), is_successor))
     return machines
 
 
@@ -105,6 +127,30 @@ def _questions(machines: Sequence[_Machine], wanted: Mapping[str, Document]) -> 
                 yield f"{name} on {machine} goes back from {before} to {after}"
 
 
+def _projects_to_open(targets: Targets, opened: Sequence[str]) -> set[str]:
+    for name in opened:
+        if name != open_projects.ALL and not NAME.fullmatch(name):
+            raise Refused(f"--open {name!r} names no project: give one name from `rosterctl status`, or '*' for all")
+    return {targets.name, *opened} - {""}
+
+
+def _openings(balancers: Sequence[Host], edit: settings.Edit, projects: Collection[str]) -> Iterator[str]:
+    for balancer in balancers:
+        if closed := open_projects.closed_among(projects, edit.result_on(balancer)):
+            yield (
+                f"the sites of {open_projects.in_words(closed)} open on {balancer.name}, "
+                "without any protection or maintenance that only the lost balancer had"
+            )
+
+
+def _open(hosts: Sequence[Host], projects: Collection[str]) -> None:
+    """This is an edit of its own, so that a project's settings are applied before its first request."""
+    for balancer in (host for host in hosts if host.settings):
+        files = settings.read_balancer(balancer)
+        if closed := open_projects.closed_among(projects, files):
+            settings.Edit(open_projects.only(open_projects.listed_in(files) | closed), [balancer]).apply(balancer)
+
+
 def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Edit) -> None:
     engine = machine.engine
     for name in machine.images:
@@ -112,6 +158,8 @@ def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Ed
         engine.untag(_SENT[name])
     options = ["--address", machine.address] if machine.address else []
     if machine.member and not machine.must_rejoin:
+        if machine.is_successor:
+            succession.appoint(machine.member, edit.result_on(None))
         _update(machine.member, options, edit)
         machine.member = member_at(machine.url, engine)
         return
@@ -154,14 +202,13 @@ def _warn_of_other_balancers(members: Sequence[Host]) -> None:
 def _require(engine: Engine, *arguments: str, text: str = "") -> str:
     """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
     names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
-    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names
+    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
     pipe = subprocess.PIPE
     with subprocess.Popen(command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
         with cast("IO[str]", script.stdin) as stdin:
             stdin.write(text)
         for line in script.stderr or ():
-            if "with this token" not in line:  # the user sees none, and needs none
-                say(line.rstrip().removeprefix("rosterd-host: "))
+            say(line.rstrip().removeprefix("rosterd-host: "))
         output = "".join(script.stdout or ())
     if script.returncode:
         raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")

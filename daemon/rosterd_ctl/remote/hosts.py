@@ -137,7 +137,13 @@ def balancer_among(hosts: Sequence[Host]) -> Host:
         container = host.engine.container(BALANCER) if host.settings else None
         if container and container["State"]["Running"]:
             return host
-    raise Refused("no balancer runs on these hosts: name its host in x-rosterd.balancers, or run `rosterctl setup`")
+    if stopped := [host.name for host in hosts if host.settings]:
+        raise Refused(f"the balancer on {stopped[0]} does not run: `rosterctl setup` starts it")
+    names = ", ".join(host.name for host in hosts)
+    raise Refused(
+        f"no balancer runs on {names}. If its host is lost, leave that host out of x-rosterd, and run "
+        "`rosterctl setup`, which offers a new balancer. Otherwise name its host in x-rosterd.balancers"
+    )
 
 
 def platform_of(engines: Sequence[Engine]) -> str:

@@ -25,6 +25,10 @@ _OPTIONS: Final = (
     "ControlPersist=no",
     "RemoteCommand=none",
 )
+_IF_LOST: Final = (
+    "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
+    "If it had the only balancer, `rosterctl setup` then offers one to another host"
+)
 _READY: Final = "rosterctl-is-connected"
 # It stays in the terminal's process group, to ask for a password. But the undo after Ctrl-C needs the connection.
 _DEAF_TO_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")
@@ -53,7 +57,7 @@ def engine_socket(url: str) -> Iterator[Path]:
         stack.callback(master.kill)
         if not any(_READY.encode() in line for line in master.stdout or ()):
             cause = log.read_text(errors="replace").strip().rpartition("\n")[2]
-            raise Refused(f"cannot log in at {url}: {cause}\nCheck that host, or take it out of x-rosterd.hosts")
+            raise Refused(f"cannot log in at {url}: {cause}\n{_IF_LOST}")
         if _responds(forwarded):
             yield forwarded
             return

@@ -115,6 +115,11 @@ def restored(options: argparse.Namespace) -> None:
     _create(argparse.Namespace(name=before.name, address=address), seeds, key, options.settings, ipv6=before.ipv6)
 
 
+def add_balancer(options: argparse.Namespace) -> None:
+    """Note that this host runs a balancer. It stays in the cluster, and so keeps its ports and drains."""
+    replace(HostConfig.read(), settings=options.settings).write()
+
+
 def describe(options: argparse.Namespace) -> None:
     """Print the name, the address and the folder of the settings, after a change of the last two if they are given.
 
@@ -249,7 +254,8 @@ def remove_rules(_options: argparse.Namespace) -> None:
 
 
 def main() -> int:
-    steps = {step.__name__: step for step in (init, join, restored, describe, wait, token, rules, empty, remove_rules)}
+    functions = (init, join, restored, add_balancer, describe, wait, token, rules, empty, remove_rules)
+    steps = {step.__name__: step for step in functions}
     parser = argparse.ArgumentParser(prog="rosterd-host")
     parser.add_argument("step", choices=steps)
     for option in ("--name", "--address", "--settings"):

@@ -1,0 +1,39 @@
+"""The projects that a balancer serves after the loss of the settings, as a file beside its new ones."""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from rosterd_ctl.errors import Refused
+
+FILE: Final = "open-projects.toml"
+ALL: Final = "*"
+
+
+def only(projects: Collection[str]) -> dict[str, bytes]:
+    """Return the file that closes all other projects."""
+    if ALL in projects:  # without the key, which 0.5.0 would reject
+        return {FILE: b"# All projects are open.\n"}
+    names = json.dumps(sorted(projects))
+    return {FILE: f"[policy]\nopen_projects = {names}\n# `rosterctl setup` adds to this list.\n".encode()}
+
+
+def listed_in(files: Mapping[str, bytes]) -> set[str]:
+    try:
+        return set(tomllib.loads(files.get(FILE, b"").decode()).get("policy", {}).get("open_projects", [ALL]))
+    except (ValueError, TypeError, AttributeError) as error:
+        raise Refused(f"{FILE} in a balancer's settings folder is damaged ({error}): correct it there") from None
+
+
+def closed_among(projects: Collection[str], files: Mapping[str, bytes]) -> set[str]:
+    listed = listed_in(files)
+    return set() if ALL in listed else set(projects) - listed
+
+
+def in_words(projects: Collection[str]) -> str:
+    if ALL in projects:
+        return "all projects"
+    return ", ".join(sorted(projects)) or "no project"
