@@ -15,7 +15,8 @@ from rosterd.model import Snapshot
 from rosterd.recording.recorder import frames_of
 from rosterd.recording.replay import replayed
 from rosterd.serf.host_lists import HostLists
-from rosterd_node.hosts import listing, tls
+from rosterd.serf.stored_lists import read_retired
+from rosterd_node.hosts import listing, peer_lists, tls
 from rosterd_node.hosts.list_server import ListServer
 from testbed.balancer import Balancer
 from testbed.loopback import free_address
@@ -132,3 +133,45 @@ async def test_only_a_lone_host_with_nothing_to_run_expects_no_server(tmp_path: 
             await until(lambda: bool(listener.snapshots))
             assert listener.snapshots[-1].expects_no_server is expected
         following.cancel()
+
+
+async def test_balancer_remembers_what_another_host_has_retired(tmp_path: Path) -> None:
+    keyring, file, old = tmp_path / "keyring", tmp_path / "hosts.json", "a" * 12
+    keyring.write_text(json.dumps([OLD]))
+    web1, web2, listener, agents = ListServer(), ListServer(), Listener(), []
+    tags = {"node": "app", "port": "61000", "registrar.container": old}
+
+    def statuses():
+        return {member.name: member.status for member in listener.snapshots[-1].records if member.is_listed}
+
+    async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+        for name, server in (("web1", web1), ("web2", web2)):
+            address = free_address()
+            agents.append(record(name, address, **{"registrar.host": name, "registrar.list": str(PORT)}))
+            await stack.enter_async_context(server.serving(address, PORT, lambda: [OLD]))
+
+        def start_balancer(*hosts):
+            lists = HostLists(listener, keyring, file)
+            lists.snapshot_read(Snapshot(hosts, 0))
+            return group.create_task(lists.run())
+
+        following = start_balancer(*agents)
+        web2.publish({"first": tags})
+        await until(lambda: statuses() == {b"first.web2": b"alive"})
+        web1.publish({}, retired=[old])
+        await until(lambda: statuses() == {b"first.web2": b"left"} and read_retired(file) == (old,))
+        following.cancel()
+
+        web2.publish({"second": tags})
+        following = start_balancer(agents[1])
+        await until(lambda: b"second.web2" in statuses())
+        following.cancel()
+    assert set(statuses().values()) == {b"left"}
+    assert [(problem.host, problem.container) for problem in listener.snapshots[-1].host_problems] == [("web2", "app")]
+
+
+async def test_returning_host_learns_retired_containers_from_the_hosts_that_respond() -> None:
+    address, server = free_address(), ListServer()
+    server.publish({}, retired=["a" * 12])
+    async with server.serving(address, PORT, lambda: [OLD]):
+        assert await peer_lists.retired_at([free_address(), address], OLD) == {"a" * 12}

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from rosterd.members.hosts import REMOVED
+from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status
-from rosterd_node.hosts.listing import HOST, PORTS, TARGET
+from rosterd_node.hosts.listing import HOST, PORTS, RETIRED, TARGET
 from rosterd_node.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
 
 UNHEALTHY = "Docker calls its container unhealthy"
@@ -32,6 +32,8 @@ def when_gone(entry: Entry) -> str:
     container, _, host = member.node.partition("@")
     if not member.is_listed:
         return f"see `docker ps --all` and `docker logs {container}`; if it runs, `docker compose logs registrar`"
+    if RETIRED in member.tags:
+        return WHY_RETIRED
     if entry.status is not Status.LEFT:
         return (
             f"its host {host} does not respond: check the machine, its network, and `docker logs rosterd-agent` there"

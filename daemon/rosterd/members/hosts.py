@@ -8,13 +8,14 @@ Gossip says which hosts exist, and each host's list says which containers it run
 - It has left once a newer list lacks it. While its host is not alive it has failed, and its health check decides.
 - One that has left has the tag `REMOVED` while its host is alive, and means no container of its role to run.
   It has the tag `DELETED` too if no such container exists any more, as one does during a restart.
+- One with the tag `RETIRED` counts as deleted, also while it runs. The policy keeps no server for it.
 - A lost list is not an empty list: the last one counts until another arrives.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
 
@@ -23,8 +24,8 @@ from rosterd.model import Address, Member, MemberRecord
 from rosterd.model.member import HostProblem
 from rosterd_node.endpoints import port_of
 from rosterd_node.hosts import listing
-from rosterd_node.hosts.listing import Listing, Problem
-from rosterd_node.tags import REGISTRAR
+from rosterd_node.hosts.listing import RETIRED, Listing, Problem
+from rosterd_node.tags import CONTAINER, REGISTRAR
 
 MAX_HOSTS: Final = 256
 MAX_DEPARTED: Final = 50
@@ -32,6 +33,11 @@ MAX_DEPARTED: Final = 50
 
 REMOVED: Final = "registrar.removed"
 DELETED: Final = "registrar.deleted"
+
+WHY_RETIRED: Final = (
+    "it is retired, since a deploy has replaced or undone it: `rosterctl deploy` in its project stops it, "
+    "if x-rosterd.hosts names its host"
+)
 
 _HOST: Final = listing.HOST.encode()
 _LIST_PORT: Final = listing.LIST_PORT.encode()
@@ -71,6 +77,16 @@ class HostList:
         just_now = {name: tags for name, tags in self.running.items() if name not in running}
         earlier = (each for each in self.departed.items() if each[0] not in running)
         return HostList(running, just_now | dict(islice(earlier, MAX_DEPARTED)), roles, is_alone)
+
+    def retiring(self, short_ids: Container[str]) -> HostList:
+        """Return the list in which each run of these containers is marked."""
+        return replace(self, running=_retiring(self.running, short_ids), departed=_retiring(self.departed, short_ids))
+
+
+def _retiring(containers: Listing, short_ids: Container[str]) -> Listing:
+    marks = dict.fromkeys((RETIRED, REMOVED, DELETED), "true")
+    retired = {run: {**tags, **marks} for run, tags in containers.items() if tags.get(CONTAINER, "") in short_ids}
+    return {**containers, **retired}
 
 
 def hosts_in(records: Iterable[MemberRecord]) -> tuple[Host, ...]:
@@ -116,7 +132,8 @@ def _records(host: Host, containers: Listing, status: bytes) -> Iterator[MemberR
     for run, tags in containers.items():
         placed = {**tags, "node": f"{tags.get('node', run)}@{host.name}", listing.HOST: host.name}
         raw = {key.encode(): value.encode() for key, value in placed.items()}
-        yield MemberRecord(listing.member_name(run, host.name).encode(), host.address.packed, 0, raw, status)
+        name = listing.member_name(run, host.name).encode()
+        yield MemberRecord(name, host.address.packed, 0, raw, b"left" if RETIRED in tags else status)
 
 
 def with_containers(records: Sequence[MemberRecord], lists: Mapping[str, HostList]) -> tuple[MemberRecord, ...]:
@@ -144,6 +161,9 @@ def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterato
         if host.is_alive and host.key in lists:
             for problem in lists[host.key].problems:
                 yield HostProblem(host.name, problem.text, problem.container)
+            for run, tags in lists[host.key].running.items():
+                if RETIRED in tags:
+                    yield HostProblem(host.name, WHY_RETIRED, tags.get("node", run))
 
 
 def place_of(member: Member) -> str:

@@ -15,6 +15,7 @@ from rosterd.model.layered import between_common_ends, with_changes
 from rosterd.policy.hold import Held, HoldRules
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import ServiceSettings
+from rosterd_node.hosts.listing import RETIRED
 
 # --- ports -------------------------------------------------------------------------------------------------------
 
@@ -168,7 +169,7 @@ def _candidate(
             return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
         case _ if line is None or holding.has_never_passed(entry):
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
-        case _, Member() as member if service.turns_away(member.tags):
+        case _, Member() as member if RETIRED in member.tags or service.turns_away(member.tags):
             return None
         case _ if holding.may_be_reused(entry):
             return None

@@ -38,7 +38,7 @@ from rosterd.services.keys import PUBLIC, marked
 from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings
 from rosterd.values import STORED
-from rosterd_node.hosts.listing import HOST
+from rosterd_node.hosts.listing import HOST, RETIRED
 from rosterd_node.sites import names_in
 from rosterd_node.tags import HEALTH, NUMBER, is_unhealthy
 
@@ -240,6 +240,8 @@ class _Anonymizer:
         kept = dict(self._tag(tag, value) for tag, value in tags.items() if tag in self._matched or self._kind(tag))
         if self._strangers:
             kept |= self._names(names_in(tags))
+        if RETIRED in tags:
+            kept[RETIRED] = "true"
         if is_unhealthy(tags):
             kept[HEALTH] = tags[HEALTH]
         for tag, pattern in self._patterns:

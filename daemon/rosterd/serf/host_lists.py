@@ -17,7 +17,7 @@ from rosterd.errors import KeysError
 from rosterd.escaping import escaped
 from rosterd.members.hosts import Host, HostList, expects_no_server, hosts_in, problems_of, with_containers
 from rosterd.serf.keys import Keyring
-from rosterd.serf.stored_lists import read_lists, write_lists
+from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
 from rosterd_node.endpoints import join_endpoint
 from rosterd_node.hosts import listing, tls
 
@@ -39,6 +39,7 @@ WARN_AFTER_S: Final = 5.0
 """A host's agent restarts sooner."""
 KEPT_S: Final = 600.0
 """How long the list of a host is kept that the agent does not list, as after its own restart."""
+MAX_RETIRED: Final = 20 * listing.MAX_RETIRED
 
 
 class HostLists:
@@ -48,6 +49,7 @@ class HostLists:
         self._listener = listener
         self._keyring, self._file = Keyring(keyring_file), lists_file
         self._lists = dict(read_lists(lists_file))
+        self._retired = dict.fromkeys(read_retired(lists_file))
         self._seen_at = dict.fromkeys(self._lists, time.monotonic())
         self._snapshot: Snapshot | None = None
         self._hosts: tuple[Host, ...] = ()
@@ -154,13 +156,22 @@ class HostLists:
 
     def _take(self, host: Host, body: bytes) -> None:
         running, roles, is_alone = listing.decode(body), listing.roles_in(body), listing.is_from_lone_host(body)
+        has_learned = self._learn_retired(listing.retired_in(body))
         before = self._lists.get(host.key, HostList())
-        after = before.after(running, roles, is_alone=is_alone)
+        after = before.after(running, roles, is_alone=is_alone).retiring(self._retired)
         after = replace(after, problems=listing.problems_in(body), stopped=listing.roles_in(body, "stopped"))
-        if replace(after, departed=before.departed) != before:
+        if has_learned or replace(after, departed=before.departed) != before:
             self._lists[host.key] = after
             self._lists_changed.set()
             self._pass_on()
+
+    def _learn_retired(self, short_ids: tuple[str, ...]) -> bool:
+        """Mark these containers in the lists of all hosts, and return whether any of them is new."""
+        if self._retired.keys() >= set(short_ids):
+            return False
+        self._retired = dict.fromkeys(listing.with_retired(self._retired, short_ids, MAX_RETIRED))
+        self._lists = {key: host_list.retiring(self._retired) for key, host_list in self._lists.items()}
+        return True
 
     async def _store_changes(self) -> None:
         problem = ""
@@ -168,7 +179,7 @@ class HostLists:
             await self._lists_changed.wait()
             self._lists_changed.clear()
             try:
-                await asyncio.to_thread(write_lists, self._file, dict(self._lists))
+                await asyncio.to_thread(write_lists, self._file, dict(self._lists), tuple(self._retired))
                 problem = ""
             except OSError as error:
                 if problem != str(error):

@@ -11,7 +11,7 @@ from rosterd.system.files import MIB, read_regular, replace_file
 from rosterd.system.stored_json import OF_DAMAGE
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from rosterd_node.hosts.listing import Listing
@@ -32,6 +32,15 @@ def read_lists(path: Path | None) -> Mapping[str, HostList]:
         return {}
 
 
+def read_retired(path: Path) -> tuple[str, ...]:
+    """Return the short ids of the retired containers, which outlive the lists that have named them."""
+    try:
+        stored = json.loads(read_regular(path, MAX_BYTES))
+        return tuple(map(str, stored["retired"])) if stored["version"] == VERSION else ()
+    except (OSError, *OF_DAMAGE):
+        return ()
+
+
 def _listing(stored: Listing) -> Listing:
     return {name: {key: str(value) for key, value in tags.items()} for name, tags in stored.items()}
 
@@ -43,9 +52,9 @@ def _version_of(path: Path) -> int:
         return VERSION
 
 
-def write_lists(path: Path, lists: Mapping[str, HostList]) -> None:
+def write_lists(path: Path, lists: Mapping[str, HostList], retired: Sequence[str] = ()) -> None:
     """Raises OSError, also in place of replacing a newer release's file. A damaged file is of no use, and goes."""
     if (version := _version_of(path)) > VERSION:
         raise OSError(f"{path} {compat.version_error(version, VERSION)}, or remove the file")
     hosts = {key: {"running": each.running, "departed": each.departed} for key, each in lists.items()}
-    replace_file(path, json.dumps({"version": VERSION, "hosts": hosts}).encode())
+    replace_file(path, json.dumps({"version": VERSION, "hosts": hosts, "retired": retired}).encode())

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Final
 
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
 from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
+
+PASSED_CHECKS: Final = ("L4OK", "L6OK", "L7OK", "PROCOK")
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +117,8 @@ def _problems_in(service: Document, row: Document, tags: Mapping[str, str]) -> I
         yield "a deploy gives the requests to the other version"
     if not row["up"]:
         yield row["down_reason"] or "it has not passed a health check yet"
+    if service["checks_ignored"] and (row["check"] or "").removeprefix("* ") not in PASSED_CHECKS:
+        yield f"it fails its health check, which {service['name']} ignores in panic mode"
     if row["weight_reason"] == "ejected":
         yield "it is ejected for its errors"
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from rosterd_node import state_handler
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.hosts import config, firewall, listing, peers, tls
+from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.dead_connections import close_dead_connections
 from rosterd_node.hosts.gossip import MEMBERS_SIGNAL, STATE_SOCKET, Gossip
@@ -53,6 +53,7 @@ class Agent:
         self._stored = config.read_stored(config.INVENTORY) or new
         self._inventory = Inventory.from_json(self._stored["inventory"])
         self._peers = peers.Peers(self._stored["peers"], time.monotonic())
+        self._retired: Sequence[str] = (config.read_stored(config.RETIRED) or {}).get("containers", ())
         self._gossip, self._server = Gossip(host), ListServer()
         self._keys = keys_of(config.KEYRING.read_text(encoding="utf-8"))
         self._members: Sequence[Member] = ()
@@ -90,7 +91,17 @@ class Agent:
 
     # --- a pass -------------------------------------------------------------------------------------------------
 
+    async def _learn_retired(self) -> None:
+        """This host's HAProxy starts with the servers that it had, seconds before its daemon reads any list."""
+        others = self._peers.addresses(peers.HOST) - {self._host.address}
+        own = {container[:12] for container in self._inventory.ports}
+        if not (self._host.settings and others and own):
+            return
+        if retired := own & await peer_lists.retired_at(others, self._keys[0]):
+            self._retire(sorted(retired))
+
     async def _apply_changes(self) -> None:
+        await self._learn_retired()
         while True:
             self._wake.clear()
             self._inventory.drop_ended({name for _, name in socket.if_nameindex()})
@@ -108,7 +119,8 @@ class Agent:
         containers = {name: tags for name, tags in self._inventory.listing().items() if name not in self._starting}
         publish = partial(self._server.publish, containers, self._roles, stopped=self._stopped)
         balancers = self._peers.addresses(peers.BALANCER) | ({address} if self._host.settings else set())
-        tables = firewall.tables(address, self._inventory.forwards(), balancers, self._peers.addresses(peers.HOST))
+        forwards = self._inventory.forwards(frozenset(self._retired))
+        tables = firewall.tables(address, forwards, balancers, self._peers.addresses(peers.HOST))
         if not await self._store():
             return
         if tables != self._tables.text:
@@ -125,7 +137,7 @@ class Agent:
             return
         is_alone = not self._host.seeds and self._peers.are_all_at(self._host.address)
         own = map(listing.Problem, (*self._problems.values(), *self._warnings.values()))
-        self._publish_applied(is_alone=is_alone, problems=[*own, *self._refusals])
+        self._publish_applied(is_alone=is_alone, problems=[*own, *self._refusals], retired=self._retired)
 
     async def _store(self) -> bool:
         """Return whether all ports that are given out are on disk. A full disk holds up no other change."""
@@ -220,8 +232,10 @@ class Agent:
     # --- messages -----------------------------------------------------------------------------------------------
 
     def _respond(self, message: bytes) -> str:
-        """Take a report of the registrar, if the message has one, and return the agent's status."""
+        """Retire containers; or take the registrar's report, if there is one, and return the agent's status."""
         request = json.loads(message)
+        if "retire" in request:
+            return self._retire(request["retire"])
         refused = []
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
@@ -248,6 +262,20 @@ class Agent:
             "hosts": [[each.tags[listing.HOST], each.endpoint] for each in alive if listing.HOST in each.tags],
         }
         return json.dumps(status)
+
+    def _retire(self, short_ids: Sequence[str]) -> str:
+        """Return OK, or the error. With a full disk, the balancers learn of the containers all the same."""
+        for short_id in short_ids:
+            if not listing.SHORT_ID.fullmatch(short_id):
+                return f"{short_id!r:.80} is not the first 12 characters of a container's id"
+        self._retired = listing.with_retired(self._retired, short_ids)
+        self._wake.set()
+        log("container.retired", containers=short_ids)
+        try:
+            config.store(config.RETIRED, {"containers": self._retired})
+        except OSError as error:
+            return f"{config.RETIRED}: {error.strerror}"
+        return state_handler.OK
 
     async def _list_once_it_listens(self, run: Run) -> None:
         """A server whose first health check passes serves at once; after a failed one it needs several more."""

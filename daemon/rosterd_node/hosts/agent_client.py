@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
 from rosterd_node.hosts import config
+from rosterd_node.state_handler import OK
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -54,12 +55,23 @@ def report(
     return _exchange({"runs": list(map(asdict, runs)), **fields})
 
 
+def retire(short_ids: Iterable[str]) -> None:
+    """Raises OSError unless the agent has them on disk."""
+    response = _response_to({"retire": list(short_ids)}).decode(errors="replace")
+    if response != OK:
+        raise OSError(response or "the agent has not responded")
+
+
 def _exchange(request: object) -> Status:
+    try:
+        return Status(**json.loads(_response_to(request)))
+    except (ValueError, TypeError):
+        raise OSError("the agent has sent no status") from None
+
+
+def _response_to(request: object) -> bytes:
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as responses:
         connection.settimeout(WITHIN_S)
         connection.connect(str(config.SOCKET))
         connection.sendall(json.dumps(request).encode() + b"\n")
-        try:
-            return Status(**json.loads(responses.read(MAX_BYTES)))
-        except (ValueError, TypeError):
-            raise OSError("the agent has sent no status") from None
+        return responses.read(MAX_BYTES)

@@ -11,6 +11,8 @@ from typing import Any
 VOLUME = Path("/var/lib/cluster")
 CONFIG = VOLUME / "host.json"
 INVENTORY = VOLUME / "inventory.json"
+RETIRED = VOLUME / "retired.json"
+"""Not a part of the inventory, which a restore removes and an older agent rewrites."""
 KEYRING = VOLUME / "keyring"
 """Serf keeps it up to date during a rotation."""
 KEY = VOLUME / "encrypt_key"

@@ -117,10 +117,12 @@ class Inventory:
             else:
                 states[tag] = state
 
-    def forwards(self) -> list[Forward]:
+    def forwards(self, retired: Collection[str] = ()) -> list[Forward]:
+        """The ports of `retired` containers stay closed, for a balancer that has not learned of that yet."""
         return sorted(
             Forward(self.ports[run.id][port], run.address, int(port), run.veth)
             for run in self.runs.values()
+            if run.id[:12] not in retired
             for port in run.ports
         )
 

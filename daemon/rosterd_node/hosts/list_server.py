@@ -39,8 +39,9 @@ class ListServer:
         is_alone: bool = False,
         problems: Iterable[listing.Problem] = (),
         stopped: Collection[str] | None = None,
+        retired: Iterable[str] = (),
     ) -> None:
-        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems, stopped=stopped)
+        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems, stopped=stopped, retired=retired)
         if body != self._body:
             self._body, self._etag = body, f'"{hashlib.sha256(body).hexdigest()[:32]}"'
             self._changed.set()

@@ -10,6 +10,8 @@
 containers were stopped, and still exist. `large` has the containers with a tag that is longer than `MAX_TEXT`, for
 which 0.4.0 would refuse the whole list.
 
+`retired` has the short ids of containers, of any host, that a deploy has replaced or undone and could not remove.
+
 Each run of a container has a name of its own, and the tags of a member. Its ports are those of the host. With the
 `ETag` of the present list in `If-None-Match`, the response waits for a change, or is 304 after `LONG_POLL_S`.
 """
@@ -17,6 +19,7 @@ Each run of a container has a name of its own, and the tags of a member. Its por
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
@@ -56,6 +59,9 @@ MAX_BYTES = 1024 * 1024
 MAX_BYTES_OF_TAGS = 3 * MAX_BYTES // 4
 """The rest is for roles, problems and the tags of the agent."""
 MAX_PROBLEMS = 100
+MAX_RETIRED = 500
+
+SHORT_ID = re.compile(r"[0-9a-f]{12}")
 
 
 class Problem(NamedTuple):
@@ -87,6 +93,7 @@ def encode(
     is_alone: bool = False,
     problems: Iterable[Problem] = (),
     stopped: Collection[str] | None = None,
+    retired: Iterable[str] = (),
 ) -> bytes:
     own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
     rows = [{"text": _one_line(text), "container": _one_line(name)} for text, name in own_first[:MAX_PROBLEMS]]
@@ -98,6 +105,7 @@ def encode(
         "stopped": _names(stopped),
         "alone": is_alone,
         "problems": rows,
+        "retired": list(retired),
     }
     return json.dumps(fields, sort_keys=True).encode()
 
@@ -148,6 +156,21 @@ def problems_in(content: bytes) -> tuple[Problem, ...]:
             case {"text": str(text), "container": str(container)}:
                 problems.append(Problem(_one_line(text), _one_line(container)))
     return tuple(problems)
+
+
+def retired_in(content: bytes) -> tuple[str, ...]:
+    """Return the retired containers of a response that `decode` accepts."""
+    ids = json.loads(content).get("retired")
+    if not isinstance(ids, list):
+        return ()
+    return tuple(filter(SHORT_ID.fullmatch, filter(_is_text, ids[-MAX_RETIRED:])))
+
+
+def with_retired(known: Iterable[str], added: Iterable[str], limit: int = MAX_RETIRED) -> tuple[str, ...]:
+    """Return each id once, the latest last. Beyond the limit, the earliest ones are forgotten."""
+    latest = dict.fromkeys(added)
+    earlier = (short_id for short_id in known if short_id not in latest)
+    return (*earlier, *latest)[-limit:]
 
 
 def checked(containers: object) -> Listing:

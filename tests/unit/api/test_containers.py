@@ -17,7 +17,7 @@ from rosterd.services.table import ServiceTable
 from rosterd.settings import ServiceSettings
 from testbed.members import record, table_of
 from tests.page.scenes import quiet, service
-from tests.support.explained import report
+from tests.support.explained import EMPTY, report
 
 TAGS = {"node": "app", "role": "backend", "port": "61000", "registrar": "a/1", "registrar.target": "172.18.0.2:8000"}
 RUNNING = HostList({"app-r": TAGS})
@@ -95,3 +95,13 @@ def test_removed_site_is_a_warning_and_any_other_without_members_is_critical(rem
     status = quiet(service("blog", serving=0, min_servers=1, forgotten_in_s=80_000.0, removed=removed))
     (trouble,) = troubles_of(status)
     assert (severity_of(status), remedy_for(trouble).command) == (severity, f"rosterd {command} blog")
+
+
+@pytest.mark.parametrize("status", ["alive", "failed"])
+def test_retired_container_is_not_kept_even_as_the_last_healthy_server(status):
+    old = HostList({"app-r": TAGS | {"registrar.container": "old"}})
+    served = report(*cluster(old, RUNNING)).decided.lines
+    view = replace(EMPTY, served=served, answering={("nodes", "app-r.web1"): True, ("nodes", "app-r.web2"): False})
+    known = report(*cluster(old.retiring({"old"}), status=status), *cluster(HostList(), RUNNING)[1:], view=view)
+    assert set(known.decided.lines["nodes"]) == {"app-r.web2"}
+    assert "`rosterctl deploy`" in explanation(known, "app@web1")["reason"]

@@ -182,3 +182,18 @@ def test_port_of_a_further_site_is_forwarded_and_checked() -> None:
     assert [(each.host_port, each.port) for each in inventory.forwards()] == [(61000, 8000), (61001, 9000)]
     with pytest.raises(ListError):
         listing.checked({"shop-1": {**tags, "admin.port": "22"}})
+
+
+def test_port_of_a_retired_container_is_closed() -> None:
+    inventory = Inventory(61000)
+    report(inventory, run("a" * 64), run("b" * 64))
+    assert [forward.host_port for forward in inventory.forwards({"a" * 12})] == [61001]
+
+
+def test_latest_retired_containers_are_kept_once() -> None:
+    assert listing.with_retired(["a", "b", "c"], ["a", "d", "d"], limit=3) == ("c", "a", "d")
+
+
+@pytest.mark.parametrize("fields", [{}, {"retired": 1}, {"retired": ["", None, [], "shop"]}])
+def test_older_or_malformed_list_retires_nothing(fields) -> None:
+    assert listing.retired_in(json.dumps(fields).encode()) == ()

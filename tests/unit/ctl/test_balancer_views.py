@@ -1,0 +1,82 @@
+"""What rosterctl reads from the daemon's status and members."""
+
+import pytest
+
+from rosterd.members.hosts import HostList, with_containers
+from rosterd_ctl.remote.balancer_views import View, serving_in
+from testbed.members import record
+from tests.support.answers import members_answer, status_answer
+from tests.support.explained import report
+
+ID, NAME = "a" * 12, "app-r.web1"
+TAGS = {"node": "app", "role": "backend", "port": "61000", "registrar.container": ID, "registrar.compose": "shop/app"}
+RUNNING = HostList({"app-r": TAGS})
+
+
+def view(containers=RUNNING, host_status="alive", service=(), row=(), **status_fields):
+    host = record(
+        "agent", "10.0.0.1", host_status, role="registrar", **{"registrar.list": "7948", "registrar.host": "web1"}
+    )
+    balancer = record("web2-f00", "10.0.0.2", role="balancer", node="web2")
+    known = report(*with_containers([host, balancer], {"web1 10.0.0.1": containers}))
+    status = status_answer(known) | status_fields
+    status["services"][0].update(service)
+    for server in status["services"][0]["servers"]:
+        server.update(row)
+    return View(status, members_answer(known)["members"])
+
+
+def tagged(tag, value):
+    return view(HostList({"app-r": TAGS | {tag: value}}))
+
+
+REFUSED = [{"service": "backend.admin", "members": [NAME], "reason": "taken"}]
+CASES = {
+    "healthy": (view(), "served"),
+    "restarted": (view(RUNNING.after({"app-a": TAGS})), "served"),
+    "weight 0": (tagged("weight", "0"), "served"),
+    "other zone": (view(row={"running_weight": 0, "weight_reason": "other_zone"}), "served"),
+    "passes in panic mode": (view(service={"checks_ignored": 1}, row={"check": "L7OK"}), "served"),
+    "fails in panic mode": (view(service={"checks_ignored": 1}), ""),
+    "not in HAProxy": (view(row={"up": None}), ""),
+    "set aside": (view(row={"weight_reason": "deploy"}), ""),
+    "no service": (tagged("role", "other"), ""),
+    "one site refused": (view(service={"source": "declared"}, declaration_errors=REFUSED), ""),
+    "no auth server": (view(service={"missing_auth_server": "sso"}), ""),
+    "unhealthy": (tagged("registrar.health", "unhealthy"), ""),
+    "host failed": (view(host_status="failed"), ""),
+    "host shut down": (view(RUNNING.after({}), "left"), ""),
+    "maintenance": (view(service={"maintenance": True}), "closed"),
+    "drained": (tagged("state", "drain"), "closed drained"),
+    "retired": (view(RUNNING.retiring({ID})), "retired"),
+}
+
+
+@pytest.mark.parametrize(("seen", "expected"), CASES.values(), ids=CASES)
+def test_state_of_a_container(seen, expected):
+    (server,) = serving_in({"web1": seen}, {}, "shop", ()).servers
+    facts = {
+        "served": server.served_by,
+        "closed": server.is_closed,
+        "drained": server.is_drained,
+        "retired": server.is_retired,
+    }
+    assert [fact for fact, holds in facts.items() if holds] == expected.split()
+    assert bool(server.problem) != bool(server.served_by)
+    assert (server.id, server.host, server.service) == (ID, "web1", "app")
+
+
+def test_ended_containers_and_other_projects_are_left_out():
+    assert not serving_in({"web1": view(RUNNING.after({}))}, {}, "shop", ()).servers
+    assert not serving_in({"web1": view()}, {}, "sho", ()).servers
+
+
+def test_each_balancer_counts_unless_it_is_skipped():
+    views = {"web1": view(), "web2": view(row={"up": False})}
+    found = serving_in(views, {"web3": "down"}, "shop", ())
+    assert (found.balancers, found.silent, found.alive_hosts) == ({"web1", "web2"}, {"web3": "down"}, {"web1"})
+    assert found.server(ID).served_by == {"web1"}
+    assert found.server(ID).problem
+
+    found = serving_in(views, {"web3": "down"}, "shop", ("web2-f00", "web3"))
+    assert (found.balancers, found.silent, found.server(ID).problem) == ({"web1"}, {}, "")
