@@ -13,6 +13,7 @@ import inspect
 import io
 import json
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -23,6 +24,8 @@ from typer.main import get_command
 def items(tree):
     """Return the items of a tree whose packages are the ones on `sys.path`, without those of templates."""
     readers = settings, commands, node_commands, exit_codes, routes, metrics, events, alerts, queries, library
+    if (tree / "daemon" / "rosterd_ctl").exists():
+        readers += rosterctl, scripts, compose_keys, labels, host_folders, programs_in_images
     return {item for reader in readers for item in reader(tree)}
 
 
@@ -54,16 +57,18 @@ def settings(tree):
         yield from (f"variable {name}" for name in spans(cells[-1]) if name.startswith("ROSTERD_"))
 
 
-def commands(_tree):
-    def below(path, command):
-        yield f"command {path}"
-        for parameter in command.params:
-            yield from (f"command {path} {flag}" for flag in parameter.opts if flag.startswith("-"))
-        for name, each in getattr(command, "commands", {}).items():
-            yield from below(f"{path} {name}", each)
+def commands_below(path, command):
+    yield f"command {path}"
+    for parameter in command.params:
+        yield from (f"command {path} {flag}" for flag in parameter.opts if flag.startswith("-"))
+    for name, subcommand in getattr(command, "commands", {}).items():
+        yield from commands_below(f"{path} {name}", subcommand)
 
+
+def commands(_tree):
     app = importlib.import_module("rosterd.cli").app
-    return below("rosterd", get_command(app) if isinstance(app, Typer) else app)  # the first two releases used typer
+    # The first two releases used typer.
+    return commands_below("rosterd", get_command(app) if isinstance(app, Typer) else app)
 
 
 def node_commands(tree):
@@ -149,6 +154,58 @@ def library(tree):
         for name in (*importlib.import_module("serf_rpc").__all__, "protocol.Wire", "session.Session"):
             module, _, attribute = f"serf_rpc.{name}".rpartition(".")
             yield from below(f"serf_rpc.{name}", getattr(importlib.import_module(module), attribute))
+
+
+def help_of(tree, *command):
+    return subprocess.check_output([*command, "--help"], cwd=tree / "daemon", text=True)
+
+
+def rosterctl(_tree):
+    """Its exit codes and its JSON need a host: test_frozen_project.py has them."""
+    return commands_below("rosterctl", importlib.import_module("rosterd_ctl.cli").app)
+
+
+def scripts(tree):
+    """The options of `rosterd-host` are also those of rosterctl's commands for one host."""
+    for script in ("rosterd-host", "rosterd-deploy"):
+        usage = help_of(tree, "sh", f"../compose/{script}")
+        yield from (f"command {script} {flag}" for flag in re.findall(r"--[a-z-]+", usage))
+        yield from (f"variable {name}" for name in re.findall(r"ROSTERD\w*", usage))
+
+
+def compose_keys(tree):
+    for heading, (key, *_) in rows(reference(tree, "deploys.md")):
+        if heading == "x-rosterd":
+            parent = "services.NAME." if "service" in key else ""
+            yield f"compose-key {parent}x-rosterd.{spans(key)[0]}"
+
+
+def labels(tree):
+    """Yield the labels that users write, and those that rosterd puts on containers and images."""
+    for heading, (label, *_) in rows(reference(tree, "labels.md")):
+        if heading.startswith("Labels of"):
+            yield f"label {spans(label)[0]}"
+    for file in (*tree.glob("daemon/rosterd_*/**/*.py"), tree / "compose" / "rosterd-host"):
+        yield from (f"label {name}" for name in re.findall(r'"(org\.rosterd\.[a-z-]+)', file.read_text("utf-8")))
+
+
+def host_folders(tree):
+    page = reference(tree, "deploys.md").read_text(encoding="utf-8")
+    root, table = re.search(r"^\| in `(/\S+)` .*\n((?:\|.*\n)+)", page, re.MULTILINE).groups()
+    for row in table.splitlines():
+        yield from (f"host-path {root}/{path}" for path in spans(row.split("|")[1]))
+
+
+def programs_in_images(tree):
+    """Released clients, scripts and Compose files run these with `python -m`, also in newer images."""
+    for file in tree.glob("daemon/rosterd_node/**/*.py"):
+        if file.stem == "__main__" or '__name__ == "__main__"' in file.read_text(encoding="utf-8"):
+            module = ".".join(file.relative_to(tree / "daemon").with_suffix("").parts)
+            yield f"module {module.removesuffix('.__main__')}"
+    setup = "rosterd_node.hosts.setup"
+    usage = help_of(tree, sys.executable, "-m", setup)
+    steps = re.search(r"\{(.*?)\}", usage)[1].split(",")
+    yield from (f"module {setup} {word}" for word in (*steps, *re.findall(r"--[a-z-]+", usage)))
 
 
 def template_variables(tree):

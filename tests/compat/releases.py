@@ -12,6 +12,8 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from rosterd import compat
 from testbed.balancer import ADMIN_PORT, STATS_PORT, Balancer, Daemon, WebNode
 from testbed.haproxy_process import BINARY
@@ -21,9 +23,15 @@ from testbed.web_server import WebServer
 
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
-FIRST, SECOND, THIRD, FOURTH, FIFTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5"
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
-"""To add a release, record its interface (interface.py) and its exit codes (everyday.py)."""
+"""To add a release, record its interface (interface.py), its exit codes (everyday.py) and a project (freeze.py)."""
+
+
+def sparing(commits):
+    """Return the parameters of a slow test. CI leaves out 0.4.0, and runs the releases before and after it."""
+    return [pytest.param(commit, marks=pytest.mark.release) if commit == FIFTH else commit for commit in commits]
+
 
 RUNTIME_PORT = 9999
 WITHIN_S = 300
@@ -57,10 +65,15 @@ class Release:
         (found,) = (*self.tree.glob("haproxy/node/state_handler.py"), *self.tree.glob("compose/node/state_handler.py"))
         return found
 
+    @property
+    def environ(self):
+        """With these variables, Python finds the release's packages."""
+        path = os.pathsep.join(str(each) for each in (self.tree / "daemon", self.tree, self.site) if each)
+        return os.environ | {"PYTHONPATH": path}
+
     def python(self, *arguments):
         """Run Python with the release's packages, and return its output."""
-        path = os.pathsep.join(str(each) for each in (self.tree / "daemon", self.tree, self.site) if each)
-        return output_of(sys.executable, *arguments, cwd=self.tree, env=os.environ | {"PYTHONPATH": path})
+        return output_of(sys.executable, *arguments, cwd=self.tree, env=self.environ)
 
 
 PRESENT = Release(TREE)
@@ -71,7 +84,8 @@ def install(commit, directory):
     tree, site, program = directory / "tree", directory / "site", directory / "bin" / "rosterd"
     for each in (tree, site, program.parent, directory / "share"):
         each.mkdir(parents=True)
-    output_of("git", "-C", TREE, "archive", "--output", directory / "tree.tar", commit)
+    # With the modes of a checkout, its images share the build cache of today's.
+    output_of("git", "-C", TREE, "-c", "tar.umask=user", "archive", "--output", directory / "tree.tar", commit)
     output_of("tar", "-xf", directory / "tree.tar", "-C", tree, "--exclude=tests")
     (directory / "share" / "rosterd").symlink_to(tree / "haproxy")
     lock = (tree / "requirements" / "balancer.lock").read_text(encoding="utf-8")

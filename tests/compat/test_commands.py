@@ -3,7 +3,7 @@
 import pytest
 
 from tests.compat.everyday import on_balancer, on_node, recorded_codes
-from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD
+from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD, sparing
 
 DISAGREE = {
     FIRST: {f"{scene}: rosterd {state} web1/nodes" for scene in ("running", "stopped") for state in ("drain", "ready")},
@@ -30,6 +30,7 @@ def test_exit_codes_stay_with_and_without_the_daemon(tmp_path, program, script):
     assert [each for commit in COMMITS for each in changed(results, commit)] == []
 
 
+@pytest.mark.parametrize("commit", sparing(COMMITS))
 def test_exit_codes_stay_beside_a_balancer_of_a_release(tmp_path, commit, release):
     results = on_balancer(tmp_path, PRESENT, release, only=recorded_codes(commit))
     assert len(results) > 15
@@ -39,7 +40,7 @@ def test_exit_codes_stay_beside_a_balancer_of_a_release(tmp_path, commit, releas
         assert ("warning:" in output) == (commit == SECOND)
 
 
-@pytest.mark.parametrize("commit", [each for each in COMMITS if each != FIRST])  # which had no rosterd-node
+@pytest.mark.parametrize("commit", sparing(each for each in COMMITS if each != FIRST))  # which had no rosterd-node
 def test_exit_codes_of_a_node_stay_beside_a_balancer_of_a_release(tmp_path, commit, release):
     results = on_node(tmp_path, PRESENT, release, only=recorded_codes(commit))
     assert changed(results, commit) == []

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.compat.releases import COMMITS, FIFTH, FOURTH, PRESENT, SECOND, ShippedBalancer
+from tests.compat.releases import COMMITS, FIFTH, FOURTH, PRESENT, SECOND, SIXTH, ShippedBalancer, sparing
 from tests.support.deploying import Run, Site, visitors
 
 
@@ -37,11 +37,12 @@ def test_new_balancer_drains_the_nodes_of_all_releases(tmp_path, installed):
     check_states(tmp_path, PRESENT, map(installed, COMMITS))
 
 
+@pytest.mark.parametrize("commit", sparing(COMMITS))
 def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", [SECOND, FIFTH])
+@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
     earlier = installed(commit)

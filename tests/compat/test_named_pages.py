@@ -10,8 +10,9 @@ from tests.support.mentions import SHIPPED, mentions, pointers
 
 def named_by(commit):
     lines = output_of("git", "-C", TREE, "grep", "-hIF", ".md", commit, "--", *SHIPPED, ":!*.md")
-    # Up to 0.4.0, the manual page and the descriptions of settings had links that were relative to docs/.
-    return mentions(re.sub(r"\]\((?=[a-z\\-]+\.md)", "](docs/", lines))
+    # Links in the descriptions of settings are relative to the reference, which had no folder up to 0.4.0.
+    folder = output_of("git", "-C", TREE, "ls-tree", "--name-only", commit, "docs/reference").strip() or "docs"
+    return mentions(re.sub(r"\]\((?=[a-z\\-]+\.md)", f"]({folder}/", lines))
 
 
 @pytest.mark.parametrize("commit", COMMITS)

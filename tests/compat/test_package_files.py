@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from tests.compat.releases import FIFTH, FIRST, FOURTH, PRESENT, THIRD, output_of
+from tests.compat.releases import FIRST, PRESENT, SECOND, THIRD, output_of
 
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"
@@ -98,7 +98,7 @@ def test_settings_and_edits_stay_in_upgrades_and_rollbacks(root, commit, release
             break
         root.install_release(release)
         assert root.files() == before
-        has_conffiles = commit not in {FOURTH, FIFTH}
+        has_conffiles = commit in {SECOND, THIRD}
         assert (root.path / "var/lib/rosterd-package").exists() != has_conffiles
 
 
