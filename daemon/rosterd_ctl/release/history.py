@@ -5,19 +5,15 @@ Each host of the project keeps a copy, which only root can read: the definitions
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
-from pydantic import TypeAdapter
-
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.running import Container, HostState
 
-VERSION: Final = 1
 RESTORABLE: Final = 5
 """So many kept releases have their definitions, images and files."""
 
@@ -69,7 +65,6 @@ class Layout:
 class History:
     """`serial` rises with each change, since a host that was down has an older copy."""
 
-    version: int = VERSION
     serial: int = 0
     layout: Layout = field(default_factory=Layout)
     releases: tuple[Release, ...] = ()
@@ -122,24 +117,6 @@ class History:
             choice = ", ".join(map(str, restorable)) or "none"
             raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
         return restorable[number]
-
-
-_FORMAT: Final = TypeAdapter(History)
-
-
-def text_of(history: History) -> str:
-    return _FORMAT.dump_json(history, indent=1).decode()
-
-
-def history_in(content: bytes, where: str) -> History:
-    """Raises Refused. The message never quotes the content."""
-    try:
-        fields = json.loads(content)
-        if fields["version"] > VERSION:
-            raise Refused(f"{where} was written by a newer rosterctl: upgrade yours")
-        return _FORMAT.validate_python(fields)
-    except (ValueError, LookupError, TypeError):
-        raise Refused(f"{where} is damaged: copy it from another host of the project, or move it away") from None
 
 
 def newest(copies: Iterable[History]) -> History:

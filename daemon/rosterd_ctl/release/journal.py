@@ -8,8 +8,9 @@ from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import RELEASE_IMAGES, Kind, Service
-from rosterd_ctl.release.history import History, Layout, Outcome, Release, text_of
+from rosterd_ctl.release.history import History, Layout, Outcome, Release
 from rosterd_ctl.release.leftovers import leftovers, outcome_of
+from rosterd_ctl.release.stored import text_of
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock

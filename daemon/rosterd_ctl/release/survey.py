@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from rosterd_ctl.project.model import Storage
 from rosterd_ctl.project.sources import SEEDED_AT
-from rosterd_ctl.release import history
 from rosterd_ctl.release.history import History
+from rosterd_ctl.release.stored import history_in
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import fingerprint_of
 from rosterd_ctl.remote.running import (
@@ -24,7 +24,7 @@ def survey(host: Host, project: str) -> tuple[HostState, History]:
     containers = host.containers(project)
     with engine.mounted(host.image, ROOT) as window:
         stored = engine.read(window, path)
-        own = History() if stored is None else history.history_in(stored, f"{path} on {host.name}")
+        own = History() if stored is None else history_in(stored, f"{path} on {host.name}")
         paths = {mount.source for each in containers for mount in each.mounts.values()}
         paths.update(own.layout.paths.get(host.name, {}).values())
         seeded = [each for each in paths if each.startswith(f"{folder_of(project)}/{Storage.SEEDED}/")]

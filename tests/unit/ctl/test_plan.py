@@ -7,8 +7,9 @@ import pytest
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Image, Mount, Port, Storage
 from rosterd_ctl.release.drift import drift
-from rosterd_ctl.release.history import RESTORABLE, Outcome, history_in
+from rosterd_ctl.release.history import RESTORABLE, Outcome
 from rosterd_ctl.release.plan import Action
+from rosterd_ctl.release.stored import history_in
 from rosterd_ctl.remote.running import CONFIG_HASH, Container
 from tests.unit.ctl.world import World, bind, port, volume
 
