@@ -497,6 +497,7 @@ def watch(
 @app.listed(DEPLOY, "Make one step of the script rosterd-deploy, which calls it.", click.Command)
 @click.argument("containers", metavar="[CONTAINER]...", nargs=-1)
 @_settings
+@click.option("--protocol", type=int, metavar="VERSION", help="For rosterctl: make all steps, with JSON lines as input")
 @click.option("--state", metavar="TOKEN", help="The state that the last step has printed")
 @_flag("--renew", help="Only keep the lock")
 @_flag("--failed", "has_failed", help="The script's last command has failed")
@@ -519,24 +520,37 @@ def deploy_step(
     *,
     containers: tuple[str, ...],
     settings: Path | None,
+    protocol: int | None,
     state: str | None,
     renew: bool,
     has_failed: bool,
     is_interrupted: bool,
     is_approved: bool,
-    **first: Any,  # noqa: ANN401  the options of `deploy.first_state`
+    is_of_project: bool,
+    **first: Any,  # noqa: ANN401  the options of `script.request_in`
 ) -> int:
     """Tell the balancers the state of a deploy, and print what the script has to do next. Texts are percent-encoded.
 
     To deploy, run rosterd-deploy instead.
     """
-    from rosterd.cli import deploy
-    from rosterd.releases.containers import engines_in
+    from rosterd.cli import deploy, deploy_session
+    from rosterd.releases.deploy_state import OF_PROJECT, OF_SERVICE, state_in
+    from rosterd.releases.script import engines_in, request_in
+    from rosterd_node.deploy_protocol import VERSION
 
+    if protocol is not None:
+        source_of = click.get_current_context().get_parameter_source
+        others = click.get_current_context().params.keys() - {"protocol", "settings", "containers"}
+        if protocol != VERSION or containers or click.core.ParameterSource.COMMANDLINE in map(source_of, others):
+            raise click.UsageError(f"give --protocol={VERSION}, and beside it only --settings")
+        if complaint := deploy_session.serve(settings):
+            raise click.ClickException(complaint)
+        return 0
     if not state and not first["name"]:
         raise click.UsageError("give --state or --name; to deploy, run the script rosterd-deploy")
     try:
-        known = deploy.state_in(state) if state else deploy.first_state(**first)
+        terms = OF_PROJECT if is_of_project else OF_SERVICE
+        known = state_in(state) if state else deploy.begin_now(request_in(**first), terms)
         engines = engines_in(containers, has_failed=has_failed, is_interrupted=is_interrupted, is_approved=is_approved)
     except ValueError as error:
         raise click.UsageError(f"these are not the arguments of rosterd-deploy: {error}") from None

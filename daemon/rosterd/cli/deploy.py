@@ -1,7 +1,7 @@
-"""`rosterd deploy-step`: runs the state machine of `rosterd-deploy` until the script has something to do.
+"""`rosterd deploy-step`: runs the state machine of a deploy until its client has something to do.
 
-The script passes the state and the containers as arguments, and gets lines on standard output: `state TOKEN`, its
-commands, and at last `exit CODE`. It has no other channel, since the variable ROSTERD need not forward standard input.
+The script starts a process for each step, since the variable ROSTERD need not forward standard input.
+`deploy_session` runs all steps of a release in one.
 """
 
 from __future__ import annotations
@@ -13,113 +13,99 @@ import re
 import secrets
 import sys
 import time
-from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
-from urllib.parse import unquote
 
-from pydantic import TypeAdapter
-
-from rosterd.cli.cluster import ANSWER_WITHIN_S, Cluster, cluster_for
+from rosterd.cli.cluster import ANSWER_WITHIN_S, AgentAccess, Cluster, agent_of, show_line
 from rosterd.cli.rolling.watch import comparisons_in
 from rosterd.errors import NodeError, SerfError
-from rosterd.escaping import escaped
 from rosterd.members.validation import parse_member
 from rosterd.model import Member, MemberRecord
-from rosterd.releases import deploy_query
+from rosterd.releases import deploy_query, script
 from rosterd.releases.comparison import Judgement
-from rosterd.releases.containers import Engines, replicas_elsewhere
-from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Options, Step, advance, begin, paths_to_try
+from rosterd.releases.containers import member_of, replicas_elsewhere
+from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Step, Terms, advance, paths_to_try
+from rosterd.releases.deploy_state import first_state
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.standing import Conflict, Standing, gravest
-from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Switch, identity_of, mark_of
+from rosterd.releases.switch import MAX_REPLICAS, Switch, identity_of
 from rosterd.releases.verdict import Verdict
 from rosterd.serf import balancer_query, watch_query
 from rosterd.serf.node_names import Node
 from rosterd.serf.state_change import ChangeTimeouts
 from rosterd_node import verdicts
+from rosterd_node.deploy_protocol import Engines, Request
 
 INTERVAL_S: Final = 0.2
 LOOK_AFTER_S: Final = 5.0
-"""The script lists the containers again after this time. The balancers notice a crash long before."""
+"""The client lists the containers again after this time. The balancers notice a crash long before."""
 
 SILENT: Final = "it does not respond, or its rosterd is stopped"
 FIRST_WITH_SWITCH: Final = (0, 4)
 
-_STATE: Final = TypeAdapter(Deploy)
+SWITCH_BACK_S: Final = 10.0
+"""How long a switch back is repeated for a balancer that misses it. That also renews the lock of a dead client."""
 
 
-def first_state(  # noqa: PLR0913  the options of the command
-    *,
-    name: str,
-    owner: str,
-    hosts: Sequence[str],
-    paths: Sequence[str],
-    closes: Sequence[str],
-    wait_s: float,
-    watch_s: float | None,
-    skipped: Sequence[str],
-    no_fallback: bool,
-    is_rollback: bool,
-    is_of_project: bool,
-    stops_first: bool,
-    only_recovers: bool,
-) -> Deploy:
-    closed = tuple(map(unquote, closes))
-    switch = Switch(
-        id=secrets.token_hex(4),
-        name=_word(name, deploy_query.MAX_NAME),
-        holder=secrets.token_hex(4),
-        owner=_word(owner, deploy_query.MAX_OWNER),
-        falls_back=not no_fallback,
-        is_watched=watch_s != 0,
-        is_rollback=is_rollback,
-        watch_s=math.ceil(watch_s or 0),
-        closes=frozenset(map(mark_of, closed[:MAX_CLOSED])),
-    )
-    named = tuple(map(unquote, hosts)) or ("",)
-    options = Options(switch, wait_s, watch_s, tuple(map(unquote, paths)), tuple(skipped), named, is_rollback)
-    options = replace(options, is_of_project=is_of_project, stops_first=stops_first, only_recovers=only_recovers)
-    return begin(replace(options, closes=closed), time.time())
-
-
-def _word(encoded: str, max_length: int) -> str:
-    return re.sub(r"[^\w./@:-]", "_", unquote(encoded), flags=re.ASCII)[-max_length:]
-
-
-def state_in(token: str) -> Deploy:
-    """Raises ValueError."""
-    return _STATE.validate_json(urlsafe_b64decode(token))
+def begin_now(request: Request, terms: Terms) -> Deploy:
+    return first_state(request, terms, secrets.token_hex(4), secrets.token_hex(4), time.time())
 
 
 def step(settings_file: Path | None, deploy: Deploy, engines: Engines) -> None:
-    decision = asyncio.run(_run(_Balancers(cluster_for(settings_file, deploy.options.skipped)), deploy, engines))
-    lines = [f"state {urlsafe_b64encode(_STATE.dump_json(decision.deploy)).decode()}", *decision.commands]
-    if decision.exit_code is not None:
-        lines.append(f"exit {decision.exit_code}")
-    sys.stdout.writelines(f"{line}\n" for line in lines)
+    def show(decision: Decision) -> None:
+        for message in script.messages_of(decision):
+            show_line(f"rosterd-deploy: {message}")
+
+    decision = asyncio.run(Driver(agent_of(settings_file), deploy).step(engines, show))
+    sys.stdout.writelines(f"{line}\n" for line in script.lines_of(decision, engines))
 
 
 def renew(settings_file: Path | None, deploy: Deploy) -> None:
-    """Keep the lock while the script is busy."""
-    asyncio.run(_Balancers(cluster_for(settings_file, ())).renew(deploy.switch))
+    asyncio.run(Driver(agent_of(settings_file), deploy).renew())
 
 
-async def _run(balancers: _Balancers, deploy: Deploy, engines: Engines) -> Decision:
-    began_at, is_fresh = time.monotonic(), True
-    while True:
-        decision = advance(deploy, replace(await balancers.facts(deploy, engines), are_engines_fresh=is_fresh))
-        with contextlib.suppress(OSError):  # the terminal may be gone
-            sys.stderr.writelines(f"rosterd-deploy: {escaped(message)}\n" for message in decision.messages)
-        if decision.commands or decision.exit_code is not None:
-            return decision
-        if decision.deploy == deploy:
-            if time.monotonic() >= began_at + LOOK_AFTER_S:
-                return replace(decision, commands=(LOOK,))
+@dataclass(slots=True)
+class Driver:
+    """Moves one deploy on. `is_cancelled` may be set in the middle of a step."""
+
+    agent: AgentAccess
+    deploy: Deploy
+    is_cancelled: bool = False
+
+    async def step(self, engines: Engines, show: Callable[[Decision], None]) -> Decision:
+        balancers, began_at, is_fresh = self._balancers(), time.monotonic(), True
+        while True:
+            before = self.deploy
+            facts = await balancers.facts(before, engines)
+            if self.is_cancelled:
+                engines = replace(engines, is_interrupted=True)
+            decision = advance(before, replace(facts, engines=engines, are_engines_fresh=is_fresh))
+            self.deploy, is_fresh = decision.deploy, False
+            show(decision)
+            if decision.commands or decision.exit_code is not None:
+                return decision
+            if decision.deploy == before:
+                if time.monotonic() >= began_at + LOOK_AFTER_S:
+                    return replace(decision, commands=(LOOK,))
+                await asyncio.sleep(INTERVAL_S)
+
+    async def renew(self) -> None:
+        """Keep the lock while the client is busy."""
+        await self._balancers().announce(self.deploy.switch)
+
+    async def switch_back(self) -> None:
+        """It may run beside a step, since no balancer returns to an earlier phase."""
+        give_up_at = time.monotonic() + SWITCH_BACK_S
+        while (switch := self.deploy.way_back) and time.monotonic() < give_up_at:
+            with contextlib.suppress(SerfError):  # the agent may be restarting
+                if await self._balancers().announce(switch):
+                    return
             await asyncio.sleep(INTERVAL_S)
-        deploy, is_fresh = decision.deploy, False
+
+    def _balancers(self) -> _Balancers:
+        return _Balancers(Cluster(self.agent, show_line, self.deploy.options.skipped))
 
 
 @dataclass(slots=True)
@@ -129,9 +115,12 @@ class _Balancers:
     cluster: Cluster
     tried: dict[str, Tried] = field(default_factory=dict)
 
-    async def renew(self, switch: Switch) -> None:
-        alive = [each for each in await self.cluster.balancers() if each.is_alive]
-        await self.cluster.ask(deploy_query.QUERY, deploy_query.payload_of(switch), alive)
+    async def announce(self, switch: Switch) -> bool:
+        """Return whether every alive balancer has heard it."""
+        alive = [balancer for balancer in await self.cluster.balancers() if balancer.is_alive]
+        responses = await self.cluster.ask(deploy_query.QUERY, deploy_query.payload_of(switch), alive)
+        answers = (deploy_query.answer_in(responses.get(balancer.name, b"")) for balancer in alive)
+        return all(isinstance(answer, Standing | Conflict) for answer in answers)
 
     async def facts(self, deploy: Deploy, engines: Engines) -> Facts:
         try:
@@ -143,7 +132,7 @@ class _Balancers:
         records = await self.cluster.members()
         alive = _members_in(records, b"alive")
         of_failed_hosts = [each for each in _members_in(records, b"failed") if "@" in each.node]
-        found = {each.ref: each.member_among(alive) for each in engines.running}
+        found = {each.ref: member_of(each, alive) for each in engines.running}
         members = {ref: member for ref, member in found.items() if member is not None}
         identities = {ref: identity_of(member) for ref, member in members.items()}
         switch = deploy.switch

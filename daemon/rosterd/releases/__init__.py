@@ -11,6 +11,7 @@ since they answer different questions:
   It shares the test of `error_rates` with `comparison`.
 - `rehearsal`: does a new version serve a page and its files, before it gets a visitor?
 
-`deploy` is the state machine of `rosterd-deploy`. It reads `containers`, and each balancer's `standing` by the
+`deploy` is the state machine of a site's deploy. It reads `containers`, and each balancer's `standing` by the
 `deploy_query`. `switch` says who gets the requests in each of its phases. `reconcile/watches` feeds all of these.
+Its client keeps the `deploy_state`, and speaks `rosterd_node.deploy_protocol` or the words of the `script`.
 """

@@ -1,14 +1,14 @@
-"""The state machine of `rosterd-deploy`: `advance` makes one decision from what the engines and balancers report. Pure.
+"""The state machine of a site's deploy: `advance` makes one decision from what the engines and balancers report. Pure.
 
     LOCK -> START -> [PAUSE ->] AWAIT -> TRY -> ARM -> [WARM ->] SWITCH -> WATCH -> [PASSED ->] RETIRE -> END
                                   any failure up to here -> UNDO -> DROP -> [RESUME ->] END
 
-`rosterctl` runs it too, for each site of a project. Such a site stays at PASSED until the whole project has passed. If
-it may run only once, the balancers hold its requests from PAUSE on, and RESUME awaits the old version's return.
+A site that awaits approval stays at PASSED until its whole project has passed. If a site may run only once, the
+balancers hold its requests from PAUSE on, and RESUME awaits the old version's return.
 
-If LOCK finds a deploy whose script has died, it enters that one at WATCH or UNDO, and begins its own after END.
+If LOCK finds a deploy whose client has died, it enters that one at WATCH or UNDO, and begins its own after END.
 
-The state is a value that the script keeps, so the process that calls `advance` may die at any time. Each step is
+The state is a value that the client keeps, so the process that calls `advance` may die at any time. Each step is
 level-triggered: it tells the balancers the whole `Switch` again, and waits for what they report.
 
 Only RETIRE and DROP remove running containers, and only after every balancer has reported that others serve.
@@ -16,19 +16,19 @@ Only RETIRE and DROP remove running containers, and only after every balancer ha
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import Final
 
 from rosterd.model import AdminState
 from rosterd.releases import deploy_words
-from rosterd.releases.containers import STARTING, UNHEALTHY, Container, Engines, refs_of
+from rosterd.releases.containers import STARTING, UNHEALTHY, refs_of
 from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
 from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Switch
 from rosterd.releases.verdict import MAX_WATCH_S, Verdict
+from rosterd_node.deploy_protocol import Command, Container, Engines, Verb
 from rosterd_node.route_syntax import check_path
 from rosterd_node.tags import switch as switch_in
 
@@ -78,6 +78,17 @@ class Step(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Terms:
+    """What a deploy may expect of its client."""
+
+    needs_old: bool = True
+    """The number of new containers on each host is that of the running ones."""
+    awaits_approval: bool = False
+    """A version that has passed is kept only once it is approved."""
+    hosts_are_named: str = "with --on"
+
+
+@dataclass(frozen=True, slots=True)
 class Options:
     """What the user has asked for. `watch_s` is None for the default; `hosts` names the engines, by number."""
 
@@ -88,8 +99,7 @@ class Options:
     skipped: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ("",)
     is_rollback: bool = False
-    is_of_project: bool = False
-    """The caller is `rosterctl`: it needs no old container, and approves a version before that is kept."""
+    terms: Terms = field(default_factory=Terms)
     stops_first: bool = False
     only_recovers: bool = False
     """Finish or undo an abandoned deploy, and begin none."""
@@ -134,6 +144,13 @@ class Deploy:
             return restored | dict.fromkeys(self.new, AdminState.DRAIN)
         return {}
 
+    @property
+    def way_back(self) -> Switch | None:
+        """What gives the requests back to the old version. None if it never lost them, or the new one is kept."""
+        if self.step is Step.END or self.switch.phase in (Phase.STARTING, Phase.KEPT):
+            return None
+        return replace(self.switch, phase=max(Phase.UNDONE, self.switch.phase))
+
     def at(self, step: Step, now: float, phase: Phase | None = None) -> Deploy:
         return replace(self, step=step, since=now, switch=replace(self.switch, phase=phase or self.switch.phase))
 
@@ -168,6 +185,10 @@ class Facts:
         return bool(self.standings) and not self.silent and all(each.is_settled for each in self.standings.values())
 
     @property
+    def is_old_served(self) -> bool:
+        return any(standing.old_up for standing in self.standings.values())
+
+    @property
     def verdict(self) -> Verdict:
         return Verdict.sum_of(each.verdict for each in self.standings.values())
 
@@ -185,24 +206,38 @@ class Facts:
         return frozenset(self.identities[ref] for ref in refs if ref in self.identities)
 
 
-LOOK: Final = "look"
-"""The command after which the script only reports the containers again, as it does after any other."""
-SWITCHED: Final = "switched"
-PASSED: Final = "passed"
-"""These two commands only tell `rosterctl` how far a site has got."""
+LOOK: Final = Command(Verb.LOOK)
+
+
+class Ending(Enum):
+    NOT_STARTED = auto()
+    KEPT = auto()
+    DROPPED = auto()
+    NO_WAY_BACK = auto()
+    """The new version has failed, and stays because no other is served."""
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """How a deploy has ended. `serving` names the containers that go on."""
+
+    ending: Ending
+    serving: str = ""
+    are_all_removed: bool = True
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The next state, lines for the user, and commands for the script. With an `exit_code` the run is over."""
+    """The next state, lines for the user, and commands for the client. With an `exit_code` the run is over."""
 
     deploy: Deploy
     messages: tuple[str, ...] = ()
-    commands: tuple[str, ...] = ()
+    commands: tuple[Command, ...] = ()
     exit_code: int | None = None
+    summary: Summary | None = None
 
-    def after(self, *messages: str) -> Decision:
-        return replace(self, messages=(*messages, *self.messages))
+    def with_summary(self, summary: Summary | None) -> Decision:
+        return replace(self, summary=summary)
 
 
 def begin(options: Options, now: float) -> Deploy:
@@ -275,9 +310,9 @@ def _locked(deploy: Deploy, facts: Facts) -> Decision:
     warnings = [f"warning: {name} is older than 0.4.0, and mixes the versions: upgrade it" for name in facts.older]
     if facts.left_out:
         others = ", ".join(facts.left_out)
-        way = "in x-rosterd.hosts" if deploy.options.is_of_project else "with --on"
+        way = deploy.options.terms.hosts_are_named
         warnings.append(f"warning: this deploy does not replace {others}: to include a host, name it {way}")
-    return Decision(locked, tuple(warnings), (LOOK if deploy.options.is_rollback else "migrate",))
+    return Decision(locked, tuple(warnings), (LOOK if deploy.options.is_rollback else Command(Verb.MIGRATE),))
 
 
 def _meet(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
@@ -293,7 +328,7 @@ def _meet(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
     if facts.engines.lost_hosts:
         return _end(deploy, facts, REFUSED, _why_refused(deploy, facts.engines))
     if other.name != deploy.switch.name or out_of_reach:
-        remedy = f"run rosterd-deploy for {other.name} again, on the same hosts"
+        remedy = f"deploy {other.name} again, on the same hosts"
         return _end(deploy, facts, REFUSED, f"the deploy by {other.owner} is unfinished: {remedy}")
     return _take_over(deploy, facts, conflict)
 
@@ -309,7 +344,7 @@ def _take_over(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
     if is_kept and new:
         retiring = deploy.at(Step.RETIRE, facts.now, Phase.KEPT)
         return Decision(retiring, (f"finishing the deploy that {other.owner} has left",))
-    if other.phase is Phase.SWITCHED and new and not deploy.options.is_of_project:
+    if other.phase is Phase.SWITCHED and new and not deploy.options.terms.awaits_approval:
         watching = deploy.at(Step.WATCH, facts.now - conflict.silent_s)
         return Decision(watching, (f"finishing the deploy that {other.owner} has left",))
     return _fail(deploy, facts, f"undoing the deploy that {other.owner} has left")
@@ -317,13 +352,15 @@ def _take_over(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
 
 def _why_refused(deploy: Deploy, engines: Engines) -> str:
     if engines.lost_hosts:
-        return f"{_lost(deploy, engines)}: bring that host back, or leave out its --on"
+        return (
+            f"{_lost(deploy, engines)}: bring that host back, or do not name it {deploy.options.terms.hosts_are_named}"
+        )
     if len(engines.running) > MAX_REPLICAS:
         return (
             f"a deploy replaces at most {MAX_REPLICAS} containers: use `rosterd roll`, or deploy some hosts at a time"
         )
     idle = set(range(len(deploy.options.hosts))) - {each.host for each in engines.running}
-    if idle and not deploy.options.is_rollback and not deploy.options.is_of_project:
+    if idle and deploy.options.terms.needs_old and not deploy.options.is_rollback:
         return f"the service has no running container{_on(deploy, min(idle))}: start it with `docker compose up -d`"
     if len(deploy.options.closes) > MAX_CLOSED:
         return f"--closes is given more than {MAX_CLOSED} times: name a path that has the others below it"
@@ -344,7 +381,7 @@ def _why_not_paths(paths: Sequence[str], source: str = "--try, or the label rost
 def _start(deploy: Deploy, facts: Facts) -> Decision:
     engines = facts.engines
     if engines.has_failed or engines.is_interrupted:
-        return _end(deploy, facts, FAILED, "failed: no container was started, and the old ones go on")
+        return _end(deploy, facts, FAILED).with_summary(Summary(Ending.NOT_STARTED))
     if reason := _why_refused(deploy, engines):
         return _end(deploy, facts, FAILED, f"failed: {reason}")
     old = refs_of(engines.running)
@@ -361,8 +398,10 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
 
 
 def _pause(deploy: Deploy, facts: Facts) -> Decision:
-    if facts.engines.is_interrupted or facts.engines.lost_hosts:
-        return _end(deploy, facts, FAILED, "failed: no container was started, and the old ones go on")
+    if facts.engines.lost_hosts:
+        return _end(deploy, facts, FAILED, _lost(deploy, facts.engines)).with_summary(Summary(Ending.NOT_STARTED))
+    if facts.engines.is_interrupted:
+        return _end(deploy, facts, FAILED).with_summary(Summary(Ending.NOT_STARTED))
     is_idle = facts.is_settled and not facts.problems
     if not is_idle and facts.now < deploy.since + PAUSE_S:
         return Decision(deploy)
@@ -370,12 +409,9 @@ def _pause(deploy: Deploy, facts: Facts) -> Decision:
 
 
 def _start_new(deploy: Deploy, facts: Facts) -> Decision:
-    engines = facts.engines
-    replicas = Counter(each.host for each in engines.running)
-    counts = (f"{host}:{replicas[host]}:{max(1, replicas[host])}" for host in range(len(deploy.options.hosts)))
     # `up` would start stopped containers of the old version, and count them as new ones.
-    stopped = refs_of(each for each in engines.containers if not each.is_running)
-    commands = (*_command("remove", stopped), f"start {' '.join(counts)}")
+    stopped = [container for container in facts.engines.containers if not container.is_running]
+    commands = (*_command(Verb.REMOVE, stopped), Command(Verb.START))
     return Decision(deploy.at(Step.AWAIT, facts.now), commands=commands)
 
 
@@ -438,7 +474,7 @@ def _await(deploy: Deploy, facts: Facts) -> Decision:
 
 
 def _take_new(deploy: Deploy, facts: Facts) -> Decision:
-    """Find the containers that the script has started, and read their labels."""
+    """Find the containers that the client has started, and read their labels."""
     new = _added(deploy, facts.engines)
     if not new:
         return _fail(deploy, facts, "Compose has started no container")
@@ -490,10 +526,10 @@ def _warm(deploy: Deploy, facts: Facts) -> Decision:
 def _switch(deploy: Deploy, facts: Facts) -> Decision:
     if not facts.is_settled:
         return _await_balancers(deploy, facts)
-    if deploy.options.is_of_project and not deploy.old:
+    if deploy.options.stops_first and not deploy.old:
         return _pass(deploy, facts, "it serves, and there is no old version to compare it with")
     message = "the new version gets all requests" + (": watching them" if deploy.switch.is_watched else "")
-    commands = (SWITCHED,) if deploy.options.is_of_project else ()
+    commands = (Command(Verb.SWITCHED),) if deploy.options.terms.awaits_approval else ()
     return Decision(deploy.at(Step.WATCH, facts.now), (message,), commands)
 
 
@@ -532,8 +568,8 @@ def _watch_in_silence(deploy: Deploy, facts: Facts) -> Decision:
 
 def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
     """Keep the new version, unless the rest of its project has yet to pass."""
-    if deploy.options.is_of_project and not facts.engines.is_approved:
-        return Decision(deploy.at(Step.PASSED, facts.now), findings, (PASSED,))
+    if deploy.options.terms.awaits_approval and not facts.engines.is_approved:
+        return Decision(deploy.at(Step.PASSED, facts.now), findings, (Command(Verb.PASSED),))
     retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(Step.RETIRE, facts.now, Phase.KEPT)
     old = [each for each in facts.engines.among(deploy.old) if each.is_running]
     if not old:
@@ -547,16 +583,16 @@ def _retire(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy)
     if not facts.are_engines_fresh:
         return Decision(deploy, commands=(LOOK,))
-    done = f"done: {_names(deploy, facts.engines.among(deploy.new))}"
     if facts.silence:
-        return _leave(deploy, facts, DONE, f"warning: the old containers stay, since {facts.silence}", done)
+        left = _leave(deploy, facts, DONE, f"warning: the old containers stay, since {facts.silence}")
+        return left.with_summary(_summary(left.deploy, facts))
     standings = facts.standings.values()
     if not any(each.new_up for each in standings) or any(each.old_up and not each.new_up for each in standings):
         return _reject(deploy, facts, _NONE_PASSES)
     old = facts.engines.among(deploy.old)
     messages = ("not all are drained; they get their stop signal now",) if facts.problems else ()
-    first_of_each_host = {each.host: each.ref for each in reversed(old)}
-    commands = (*_command("keep", sorted(first_of_each_host.values())), *_command("remove", refs_of(old)))
+    first_of_each_host = {container.host: container for container in reversed(old)}
+    commands = (*_command(Verb.KEEP, list(first_of_each_host.values())), *_command(Verb.REMOVE, old))
     return Decision(replace(deploy, exit_code=DONE).at(Step.END, facts.now), messages, commands or (LOOK,))
 
 
@@ -595,9 +631,20 @@ def _why_unreachable(deploy: Deploy, facts: Facts) -> str:
     return ""
 
 
+def _is_old_gone(deploy: Deploy, facts: Facts) -> bool:
+    """Return whether the old containers have all crashed or been removed, so that no wait brings them back."""
+    if facts.engines.lost_hosts or facts.silence or facts.is_old_served:
+        return False
+    return all(container.is_restarting or not container.is_running for container in facts.engines.among(deploy.old))
+
+
+def _awaits_old(deploy: Deploy, facts: Facts) -> bool:
+    is_back = facts.is_settled and all(standing.old_up for standing in facts.standings.values())
+    return not is_back and not _is_old_gone(deploy, facts)
+
+
 def _undo(deploy: Deploy, facts: Facts) -> Decision:
-    is_back = facts.is_settled and all(each.old_up for each in facts.standings.values())
-    if facts.now < deploy.since + (PAGE_LOAD_S if is_back else SETTLE_S):
+    if facts.now < deploy.since + (SETTLE_S if _awaits_old(deploy, facts) else PAGE_LOAD_S):
         return Decision(deploy)
     return Decision(deploy.at(Step.DROP, facts.now, Phase.DROPPED))
 
@@ -609,32 +656,32 @@ def _drop(deploy: Deploy, facts: Facts) -> Decision:
         return _swap_back(deploy, facts)
     is_needed = any(each.new_up and not each.old_up for each in facts.standings.values())
     is_late = facts.now >= deploy.since + deploy.options.wait_s
-    if not is_late and not is_needed and (facts.problems or not facts.is_settled):
+    is_draining = bool(facts.problems) or not facts.is_settled
+    if is_draining and not is_late and not is_needed and not _is_old_gone(deploy, facts):
         return Decision(deploy)
     if is_needed:
-        return _end(deploy, facts, FAILED, "failed, but the new containers stay, since NO OLD CONTAINER IS SERVED")
+        return _end(deploy, facts, FAILED).with_summary(Summary(Ending.NO_WAY_BACK))
     # The HAProxy of a silent balancer goes on as it was last told. It cannot have switched to unknown members.
     may_be_in_use = facts.silence and (deploy.switch.new or not facts.standings)
     if may_be_in_use:
         return _leave(deploy, facts, FAILED, f"failed, and the new containers stay, since {facts.silence}")
-    new = refs_of(facts.engines.among(deploy.new))
-    logs = _command("logs", () if deploy.is_recovery or facts.engines.is_interrupted else new)
-    return Decision(deploy.at(Step.END, facts.now), commands=(*logs, *_command("remove", new)) or (LOOK,))
+    new = facts.engines.among(deploy.new)
+    logs = _command(Verb.LOGS, () if deploy.is_recovery or facts.engines.is_interrupted else new)
+    return Decision(deploy.at(Step.END, facts.now), commands=(*logs, *_command(Verb.REMOVE, new)) or (LOOK,))
 
 
 def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
-    """Requests are held again, while `rosterctl` removes the new containers and starts the old ones."""
+    """Requests are held again, while the client removes the new containers and starts the old ones."""
     is_idle = facts.is_settled and not facts.problems
     if not is_idle and facts.now < deploy.since + PAUSE_S:
         return Decision(deploy)
-    logs = _command("logs", () if facts.engines.is_interrupted else refs_of(facts.engines.among(deploy.new)))
+    logs = _command(Verb.LOGS, () if facts.engines.is_interrupted else facts.engines.among(deploy.new))
     resuming = replace(deploy, switch=replace(deploy.switch, holds_requests=False))
-    return Decision(resuming.at(Step.RESUME, facts.now), commands=(*logs, "restore"))
+    return Decision(resuming.at(Step.RESUME, facts.now), commands=(*logs, Command(Verb.RESTORE)))
 
 
 def _resume(deploy: Deploy, facts: Facts) -> Decision:
-    is_back = facts.is_settled and all(each.old_up for each in facts.standings.values())
-    if deploy.old and not is_back and facts.now < deploy.since + deploy.options.wait_s:
+    if deploy.old and _awaits_old(deploy, facts) and facts.now < deploy.since + deploy.options.wait_s:
         return Decision(deploy)
     return Decision(deploy.at(Step.END, facts.now))
 
@@ -662,29 +709,20 @@ def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
     engines, is_kept = facts.engines, deploy.exit_code == DONE
     left = [each for each in engines.among(deploy.old if is_kept else deploy.new) if each.is_running]
     are_all_removed = not engines.lost_hosts and not left
-    messages = [] if deploy.is_recovery else _summary(deploy, facts, are_all_removed=are_all_removed)
+    summary = None if deploy.is_recovery else replace(_summary(deploy, facts), are_all_removed=are_all_removed)
     if not are_all_removed:
         cause = _lost(deploy, engines) if engines.lost_hosts else f"{_names(deploy, left)} is not removed"
-        return _leave(deploy, facts, deploy.exit_code, f"warning: {cause}", *messages)
-    return _end(deploy, facts, deploy.exit_code, *messages)
+        return _leave(deploy, facts, deploy.exit_code, f"warning: {cause}").with_summary(summary)
+    return _end(deploy, facts, deploy.exit_code).with_summary(summary)
 
 
-def _summary(deploy: Deploy, facts: Facts, *, are_all_removed: bool) -> list[str]:
-    remind = "before the next `docker compose up`, which would start"
-    if deploy.options.is_of_project and (deploy.exit_code == DONE or not deploy.old):
-        return []
+def _summary(deploy: Deploy, facts: Facts) -> Summary:
     if deploy.exit_code == DONE:
-        done = f"done: {_names(deploy, facts.engines.among(deploy.new))}"
-        reminder = f"undo your last change to the service {remind} the other version again"
-        return [reminder, done] if deploy.options.is_rollback else [done]
-    old = [each for each in facts.engines.among(deploy.old) if each.is_running]
-    removal = "the new containers are removed" if are_all_removed else "some new containers are left"
-    if old and (not facts.standings or any(each.old_up for each in facts.standings.values())):
-        outcome = f"failed: {removal}, and the old ones go on: {_names(deploy, old)}"
-    else:
-        outcome = f"failed: {removal}, and NO OLD CONTAINER IS SERVED: see `rosterd status`"
-    reminder = f"undo your change to the service {remind} the failed version"
-    return [outcome] if deploy.options.is_rollback or deploy.options.is_of_project else [outcome, reminder]
+        return Summary(Ending.KEPT, _names(deploy, facts.engines.among(deploy.new)))
+    if facts.standings and not facts.is_old_served:
+        return Summary(Ending.DROPPED)
+    old = [container for container in facts.engines.among(deploy.old) if container.is_running]
+    return Summary(Ending.DROPPED, _names(deploy, old))
 
 
 def _end(deploy: Deploy, facts: Facts, exit_code: int, *messages: str) -> Decision:
@@ -692,10 +730,10 @@ def _end(deploy: Deploy, facts: Facts, exit_code: int, *messages: str) -> Decisi
     return Decision(replace(deploy, exit_code=exit_code).at(Step.END, facts.now, Phase.OVER), messages)
 
 
-def _leave(deploy: Deploy, facts: Facts, exit_code: int, cause: str, *messages: str) -> Decision:
+def _leave(deploy: Deploy, facts: Facts, exit_code: int, cause: str) -> Decision:
     """Give up the lock, and have the balancers keep the version that goes out of the traffic."""
     left = replace(deploy, switch=replace(deploy.switch, holder=""), exit_code=exit_code).at(Step.END, facts.now)
-    return Decision(left, (cause, "the next deploy clears up", *messages))
+    return Decision(left, (cause, "the next deploy clears up"))
 
 
 _STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
@@ -726,8 +764,8 @@ def _slow_start_s(facts: Facts) -> float:
     return max((each.slow_start_s for each in facts.standings.values()), default=0.0)
 
 
-def _command(verb: str, refs: Sequence[str]) -> tuple[str, ...]:
-    return (f"{verb} {' '.join(refs)}",) if refs else ()
+def _command(verb: Verb, containers: Sequence[Container]) -> tuple[Command, ...]:
+    return (Command(verb, tuple(containers)),) if containers else ()
 
 
 def _lost(deploy: Deploy, engines: Engines) -> str:

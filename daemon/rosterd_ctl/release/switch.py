@@ -1,4 +1,4 @@
-"""Switches one site: reports its containers to `rosterd deploy-step` on a balancer, and does what that says.
+"""Switches one site: reports its containers to a balancer, and does what that says.
 
 The steps and the verdict are the balancer's; daemon/rosterd/releases/deploy.py has them.
 """
@@ -6,54 +6,30 @@ The steps and the verdict are the balancer's; daemon/rosterd/releases/deploy.py 
 from __future__ import annotations
 
 import contextlib
+import queue
 import threading
-import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
-from urllib.parse import quote
-
-from docker.errors import APIError
 
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.release.replacement import Replacement
+from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.engine import FAILURES, cause_of
-from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
+from rosterd_node import deploy_protocol as protocol
+from rosterd_node.deploy_protocol import Cancel, Command, Engines, Judging, Renew, Report, Request, Verb
 from rosterd_node.registrar.swap import remove
 
+__all__ = ["Judging", "Run", "Switch"]
+
 RENEW_S: Final = 3.0
-WRONG_USAGE: Final = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Judging:
-    """The user's options for the verdict."""
-
-    wait_s: int = 60
-    watch_s: int | None = None
-    paths: Sequence[str] = ()
-    closed: Sequence[str] = ()
-    skipped: Sequence[str] = ()
-    no_fallback: bool = False
-    is_rollback: bool = False
-
-    def arguments(self) -> Iterator[str]:
-        yield f"--wait={self.wait_s}"
-        yield from (f"--try={quote(each)}" for each in self.paths)
-        yield from (f"--closes={quote(each)}" for each in self.closed)
-        yield from (f"--skip-balancer={each}" for each in self.skipped)
-        if self.watch_s is not None:
-            yield f"--watch={self.watch_s}"
-        if self.no_fallback:
-            yield "--no-fallback"
-        if self.is_rollback:
-            yield "--rollback"
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Run:
     """What all sites of one run of `rosterctl` share."""
 
@@ -62,6 +38,12 @@ class Run:
     hosts: Sequence[Host]
     balancer: Host
     judging: Judging
+    deploys: Deploys = field(init=False)
+    listing: threading.Lock = field(init=False, default_factory=threading.Lock)
+    """One site lists its containers at a time, since each call may take one of sshd's ten sessions."""
+
+    def __post_init__(self) -> None:
+        self.deploys = Deploys(self.balancer)
 
 
 class Switch(threading.Thread):
@@ -70,79 +52,85 @@ class Switch(threading.Thread):
     def __init__(self, run: Run, service: str, replacement: Replacement | None = None) -> None:
         super().__init__(name=service, daemon=True)
         self._run, self._replacement = run, replacement
-        self._stops_first = bool(
-            replacement and (replacement.step.service.why_stopped_first or not replacement.has_old)
+        self._request = Request(
+            name=f"{run.project}/{service}",
+            owner=run.person,
+            hosts=tuple(host.name for host in run.hosts),
+            judging=run.judging,
+            stops_first=bool(replacement and (replacement.step.service.why_stopped_first or not replacement.has_old)),
+            only_recovers=replacement is None,
         )
         self._state = ""
+        self._has_failed = False
+        self._decisions: list[bool] = []
+        self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._is_decided = threading.Event()
-        self._is_approved = False
         self.is_serving = False
         self.has_passed = False
         self.exit_code: int | None = None
 
     def decide(self, *, is_approved: bool) -> None:
-        self._is_approved = is_approved
-        self._is_decided.set()
+        """The first decision stands. A signal handler may call this: unlike an Event, a SimpleQueue is reentrant."""
+        self._decisions.append(is_approved)
+        self._wakeups.put(None)
+
+    @property
+    def _is_approved(self) -> bool:
+        return self._decisions[:1] == [True]
+
+    @property
+    def _is_cancelled(self) -> bool:
+        return self._decisions[:1] == [False]
 
     def run(self) -> None:
-        has_failed = False
-        try:
-            while self.exit_code is None:
-                lines = self._step(has_failed=has_failed)
-                has_failed = False
-                with self._renewing():
-                    for verb, *words in filter(None, map(str.split, lines)):
-                        has_failed |= not self._attempt(verb, words)
-        except CtlError as error:
-            say(f"{self.name}: {error}")
-
-    def _step(self, *, has_failed: bool) -> list[str]:
-        """Return the next commands. The balancer may be restarting, so it is asked for a while."""
-        give_up_at = time.monotonic() + self._run.judging.wait_s
-        while True:
-            arguments = [f"--state={self._state}"] if self._state else list(self._first_arguments())
-            if has_failed:
-                arguments.append("--failed")
-            if self._is_approved:
-                arguments.append("--approved")
-            elif self._is_decided.is_set():
-                arguments.append("--interrupted")
+        with self._run.deploys.site() as site, self._forwarding_decision(site):
             try:
-                exit_code, output, errors = self._ask(*arguments, *self._report())
-            except APIError as error:
-                exit_code, output, errors = 1, "", cause_of(error)
-            except FAILURES:
-                raise CtlError(f"the connection to the balancer on {self._run.balancer.name} is lost") from None
-            if exit_code == 0:
-                for line in errors.splitlines():
-                    say(f"{self.name}: {line.removeprefix('rosterd-deploy: ')}")
-                return output.splitlines()
-            if exit_code == WRONG_USAGE or time.monotonic() >= give_up_at:
-                raise CtlError(f"the balancer on {self._run.balancer.name} does not take part: {errors.strip()}")
-            time.sleep(1)
+                while self.exit_code is None:
+                    self._step(site)
+            except CtlError as error:
+                self._say(str(error))
 
-    def _ask(self, *arguments: str) -> tuple[int, str, str]:
-        return self._run.balancer.engine.execute(BALANCER, ["rosterd", "deploy-step", *arguments])
+    def _step(self, site: int) -> None:
+        answer = self._run.deploys.ask(lambda: self._report(site), self._say, self._run.judging.wait_s)
+        self._state, self._has_failed = answer.state, False
+        with self._renewing(site):
+            for command in answer.commands:
+                try:
+                    self._obey(command)
+                except FAILURES as error:
+                    self._say(cause_of(error))
+                    self._has_failed = True
+        self.exit_code = answer.exit_code
 
-    def _first_arguments(self) -> Iterator[str]:
-        run = self._run
-        yield from ("--of-project", f"--name={quote(f'{run.project}/{self.name}')}", f"--owner={quote(run.person)}")
-        yield from (f"--host={host.name}" for host in run.hosts)
-        yield from run.judging.arguments()
-        if self._replacement is None:
-            yield "--recover"
-        elif self._stops_first:
-            yield "--stop-first"
+    def _say(self, text: str) -> None:
+        say(f"{self.name}: {text}")
 
     @contextlib.contextmanager
-    def _renewing(self) -> Iterator[None]:
-        """Keep the deploy alive on the balancers, while a container takes its time to stop."""
+    def _forwarding_decision(self, site: int) -> Iterator[None]:
+        """The switch back waits for nothing that this thread does, since a cancelled job is killed within seconds."""
+
+        def forward() -> None:
+            self._wakeups.get()
+            self._is_decided.set()
+            if self._is_cancelled:
+                self._run.deploys.tell(Cancel(site, self._state))
+
+        forwarder = threading.Thread(target=forward, daemon=True)
+        forwarder.start()
+        try:
+            yield
+        finally:
+            self._wakeups.put(None)
+            forwarder.join()
+
+    @contextlib.contextmanager
+    def _renewing(self, site: int) -> Iterator[None]:
+        """Keep the deploy alive on the balancers, while an engine takes its time."""
         is_done = threading.Event()
 
         def renew() -> None:
             while not is_done.wait(RENEW_S):
-                with contextlib.suppress(*FAILURES):
-                    self._ask(f"--state={self._state}", "--renew")
+                self._run.deploys.tell(Renew(site, self._state))
 
         renewer = threading.Thread(target=renew, daemon=True)
         renewer.start()
@@ -152,62 +140,60 @@ class Switch(threading.Thread):
             is_done.set()
             renewer.join()
 
-    def _report(self) -> list[str]:
-        def words_of(number: int) -> list[str]:
-            try:
-                containers = self._run.hosts[number].containers(self._run.project, self.name)
-            except FAILURES:
-                return [f"{number},lost"]
-            return [_word(number, each) for each in containers if self._is_reported(each)]
+    def _report(self, site: int) -> Report:
+        with self._renewing(site), self._run.listing:
+            listed = in_parallel(self._containers_on, self._run.hosts)
+        reported, lost = list[protocol.Container](), set[int]()
+        for number, containers in enumerate(listed):
+            if containers is None:
+                lost.add(number)
+            else:
+                reported += (_described(number, container) for container in containers)
+        engines = Engines(tuple(reported), frozenset(lost), self._has_failed, self._is_cancelled, self._is_approved)
+        return Report(site, self._state, self._request, engines)
 
-        return [word for words in in_parallel(words_of, range(len(self._run.hosts))) for word in words]
+    def _containers_on(self, host: Host) -> list[Container] | None:
+        try:
+            return list(filter(self._is_reported, host.containers(self._run.project, self.name)))
+        except FAILURES:
+            return None
 
     def _is_reported(self, container: Container) -> bool:
         return container.is_running or (self._replacement is not None and self._replacement.involves(container))
 
-    def _attempt(self, verb: str, words: Sequence[str]) -> bool:
-        try:
-            self._note(verb, words)
-            self._act(verb, words)
-        except FAILURES as error:
-            say(f"{self.name}: {cause_of(error)}")
-            return False
-        return True
-
-    def _note(self, verb: str, words: Sequence[str]) -> None:
-        match verb:
-            case "state":
-                self._state = words[0]
-            case "switched":
+    def _obey(self, command: Command) -> None:
+        """MIGRATE and KEEP ask for nothing here: the release has run the migrations, and keeps a history."""
+        hosts = self._run.hosts
+        match command.verb:
+            case Verb.START if self._replacement and self._request.stops_first:
+                self._replacement.swap()
+            case Verb.START if self._replacement:
+                self._replacement.start()
+            case Verb.SWITCHED:
                 self.is_serving = True
-            case "passed":
+            case Verb.PASSED:
                 self.is_serving = self.has_passed = True
                 self._is_decided.wait(RENEW_S - 0.5)
-            case "exit":
-                self.exit_code = int(words[0])
-
-    def _act(self, verb: str, words: Sequence[str]) -> None:
-        """`migrate` and `keep` ask for nothing here: the release has run the migrations, and keeps a history."""
-        match verb:
-            case "start" if self._replacement and self._stops_first:
-                self._replacement.swap()
-            case "start" if self._replacement:
-                self._replacement.start()
-            case "restore" if self._replacement:
+            case Verb.RESTORE if self._replacement:
                 self._replacement.revert()
-            case "logs":
-                for host, container in map(self._find, words):
-                    say(f"{self.name}: the last log lines on {host.name}:\n{host.last_lines(container)}")
-            case "remove":
-                in_parallel(lambda found: remove(found[0].engine.api, found[1]), map(self._find, words))
-
-    def _find(self, word: str) -> tuple[Host, str]:
-        number, _, container = word.partition(":")
-        return self._run.hosts[int(number)], container
+            case Verb.LOGS:
+                for container in command.containers:
+                    host = hosts[container.host]
+                    self._say(f"the last log lines on {host.name}:\n{host.last_lines(container.id)}")
+            case Verb.REMOVE:
+                in_parallel(lambda gone: remove(hosts[gone.host].engine.api, gone.id), command.containers)
 
 
-def _word(host: int, container: Container) -> str:
-    """daemon/rosterd/releases/containers.py has the format. Members are found by id, so no address is needed."""
-    labels = (quote(container.labels.get(f"rosterd.{key}", ""), safe="") for key in ("try", "fallback"))
-    state = (str(container.is_running).lower(), str(container.restarts), container.health)
-    return ",".join((str(host), container.id, container.name, "", *state, "", *labels))
+def _described(host: int, container: Container) -> protocol.Container:
+    """Members are found by id, so no address is needed."""
+    return protocol.Container(
+        host=host,
+        id=container.id[: protocol.ID_LENGTH],
+        name=container.name,
+        is_running=container.is_running,
+        is_restarting=container.status == "restarting",
+        restarts=container.restarts,
+        health=container.health,
+        try_label=container.labels.get("rosterd.try", "").strip(),
+        fallback_label=container.labels.get("rosterd.fallback", "").strip(),
+    )

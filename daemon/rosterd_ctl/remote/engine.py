@@ -22,6 +22,7 @@ from rosterd_ctl.jobs import run
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh
+from rosterd_ctl.remote.conversation import Conversation, Program
 
 FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 """What any call to an engine may raise."""
@@ -85,6 +86,10 @@ class Engine:
         output, errors = (each or b"" for each in self.api.exec_start(process, demux=True))
         exit_code = self.api.exec_inspect(process)["ExitCode"]
         return exit_code, output.decode(errors="replace"), errors.decode(errors="replace")
+
+    def converse(self, container: str, command: Sequence[str]) -> Conversation:
+        """Start a command in a container, to exchange lines with it."""
+        return Program(["docker", "exec", "--interactive", container, *command], self.environ)
 
     @contextlib.contextmanager
     def mounted(self, image: str, folder: str) -> Iterator[str]:

@@ -10,14 +10,16 @@ import pytest
 
 from rosterd.model import AdminState
 from rosterd.releases import deploy_query
-from rosterd.releases.containers import Container, Engines, engines_in
 from rosterd.releases.counters import Sample
-from rosterd.releases.deploy import DONE, FAILED, REFUSED, Facts, Options, Step, advance, begin
+from rosterd.releases.deploy import DONE, FAILED, LOOK, REFUSED, SETTLE_S, Facts, Options, Step, advance, begin
+from rosterd.releases.deploy_state import OF_PROJECT
 from rosterd.releases.rehearsal import Tried
+from rosterd.releases.script import commands_of, engines_in, messages_of
 from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_superseded
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd_node.deploy_protocol import Container, Engines
 from tests.support.seeds import seeds
 
 MAX_STEPS = 2000
@@ -130,11 +132,12 @@ class Run:
         )
 
     def step(self):
-        world, decision = self.world, advance(self.deploy, self.facts())
+        world, facts = self.world, self.facts()
+        decision = advance(self.deploy, facts)
         self.deploy, self.exit_code, self.has_failed = decision.deploy, decision.exit_code, False
-        self.messages += decision.messages
+        self.messages += messages_of(decision)
         world.now += 1
-        for verb, *words in map(str.split, decision.commands):
+        for verb, *words in map(str.split, commands_of(decision, facts.engines)):
             reachable = [word for word in words if int(word.partition(":")[0]) not in world.lost]
             self.has_failed |= reachable != words
             if verb == "remove":
@@ -172,12 +175,12 @@ def test_all_hosts_keep_or_drop_a_version_together():
 @pytest.mark.parametrize(("is_approved", "version"), [(True, "2"), (False, "1")])
 def test_site_of_a_project_keeps_both_versions_until_the_project_is_decided(is_approved, version, has_died):
     world = World()
-    run = Run(world, "2", is_of_project=True).until(Step.PASSED)
+    run = Run(world, "2", terms=OF_PROJECT).until(Step.PASSED)
     for _ in range(300):
         run.step()
     assert world.running_versions == ["1", "1", "2", "2"]
     if has_died:
-        run = Run(world, "3", is_of_project=True, only_recovers=True)
+        run = Run(world, "3", terms=OF_PROJECT, only_recovers=True)
     run.is_approved, run.is_interrupted = is_approved, not is_approved and not has_died
     run.finish()
     assert world.running_versions == [version] * 2
@@ -185,7 +188,7 @@ def test_site_of_a_project_keeps_both_versions_until_the_project_is_decided(is_a
 
 def test_interrupt_while_requests_are_held_starts_nothing():
     world = World()
-    run = Run(world, "2", is_of_project=True, stops_first=True).until(Step.PAUSE)
+    run = Run(world, "2", terms=OF_PROJECT, stops_first=True).until(Step.PAUSE)
     run.is_interrupted = True
     assert (run.finish(), sorted(world.versions.values())) == (FAILED, ["1", "1"])
 
@@ -236,6 +239,25 @@ def test_new_version_stays_if_the_old_one_is_gone():
     assert (run.finish(), world.running_versions) == (FAILED, ["bad", "bad"])
 
 
+@pytest.mark.parametrize("step", [Step.UNDO, Step.DROP, Step.RESUME])
+@pytest.mark.parametrize(
+    ("fate", "is_awaited"),
+    [(None, False), ({"is_running": False}, False), ({"is_restarting": True}, False), ({}, True)],
+)
+def test_way_back_awaits_only_old_containers_that_run(step, fate, is_awaited):
+    run = Run(World(), "2").until(Step.WATCH)
+    deploy, facts = run.deploy.at(step, run.world.now - SETTLE_S / 2), run.facts()
+    old = [] if fate is None else [replace(container, **fate) for container in facts.engines.among(deploy.old)]
+    facts = replace(facts, engines=Engines(tuple(old)), standings={"lb1": Standing(Phase.UNDONE, is_settled=False)})
+    assert (advance(deploy, facts).deploy.step is step) == is_awaited
+
+
+@pytest.mark.parametrize("step", [Step.START, Step.AWAIT, Step.ARM, Step.WATCH, Step.RETIRE, Step.END])
+def test_only_a_version_on_trial_is_switched_back(step):
+    way_back = Run(World(), "2").until(step).deploy.way_back
+    assert (way_back and way_back.phase) == (Phase.UNDONE if step in (Step.ARM, Step.WATCH) else None)
+
+
 def test_host_that_fails_leaves_the_others_on_the_old_version():
     world = World(hosts=2)
     run = Run(world, "2").until(Step.WATCH)
@@ -255,7 +277,7 @@ def test_version_is_not_blamed_for_a_host_that_is_cut_off(lost):
     facts = run.facts()
     if lost == "member":
         facts = replace(facts, identities={ref: each for ref, each in facts.identities.items() if ref[0] != "1"})
-    assert advance(run.deploy, replace(facts, are_engines_fresh=False)).commands == ("look",)
+    assert advance(run.deploy, replace(facts, are_engines_fresh=False)).commands == (LOOK,)
     told = " ".join([*run.messages, *advance(run.deploy, facts).messages])
     assert ("worse than" in told, "not judged" in told) == (lost == "nothing", lost != "nothing")
 

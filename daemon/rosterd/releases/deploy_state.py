@@ -1,0 +1,72 @@
+"""The state of a deploy as its client keeps it: the first one, and the token for any. Pure.
+
+A balancer may be upgraded or downgraded between two steps, so other releases read these tokens too.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from dataclasses import replace
+from typing import Final
+
+from pydantic import TypeAdapter
+
+from rosterd.releases.deploy import Deploy, Options, Terms, begin
+from rosterd.releases.deploy_query import MAX_NAME, MAX_OWNER
+from rosterd.releases.switch import MAX_CLOSED, Switch, mark_of
+from rosterd_node.deploy_protocol import Request
+
+OF_SERVICE: Final = Terms()
+OF_PROJECT: Final = Terms(needs_old=False, awaits_approval=True, hosts_are_named="in x-rosterd.hosts")
+
+_STATE: Final = TypeAdapter(Deploy)
+
+
+def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now: float) -> Deploy:
+    judging = request.judging
+    switch = Switch(
+        id=switch_id,
+        name=_word(request.name, MAX_NAME),
+        holder=holder,
+        owner=_word(request.owner, MAX_OWNER),
+        falls_back=not judging.no_fallback,
+        is_watched=judging.watch_s != 0,
+        is_rollback=judging.is_rollback,
+        watch_s=math.ceil(judging.watch_s or 0),
+        closes=frozenset(map(mark_of, judging.closed[:MAX_CLOSED])),
+    )
+    options = Options(
+        switch,
+        wait_s=judging.wait_s,
+        watch_s=judging.watch_s,
+        paths=judging.paths,
+        skipped=judging.skipped,
+        hosts=request.hosts,
+        is_rollback=judging.is_rollback,
+        terms=terms,
+        stops_first=request.stops_first,
+        only_recovers=request.only_recovers,
+        closes=judging.closed,
+    )
+    return begin(options, now)
+
+
+def token_of(deploy: Deploy) -> str:
+    fields = _STATE.dump_python(deploy, mode="json", exclude={"options": {"terms"}})
+    fields["options"]["is_of_project"] = deploy.options.terms == OF_PROJECT
+    return urlsafe_b64encode(json.dumps(fields, separators=(",", ":")).encode()).decode()
+
+
+def state_in(token: str) -> Deploy:
+    """Raises ValueError."""
+    text = urlsafe_b64decode(token)
+    deploy = _STATE.validate_json(text)
+    terms = OF_PROJECT if json.loads(text)["options"].get("is_of_project") else OF_SERVICE
+    return replace(deploy, options=replace(deploy.options, terms=terms))
+
+
+def _word(text: str, max_length: int) -> str:
+    return re.sub(r"[^\w./@:-]", "_", text, flags=re.ASCII)[-max_length:]

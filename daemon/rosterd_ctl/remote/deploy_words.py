@@ -1,0 +1,106 @@
+"""Speaks to a balancer of 0.5.0, which takes each report as the arguments of a new process.
+
+daemon/rosterd/releases/script.py describes the words.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Final
+from urllib.parse import quote
+
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.hosts import BALANCER
+from rosterd_node.deploy_protocol import Answer, Cancel, Command, Engines, Renew, Report, Request, Verb
+
+STEP: Final = ("rosterd", "deploy-step")
+WRONG_USAGE: Final = 2
+
+_STEPS_ON_TRIAL: Final = ("await", "try", "arm", "warm", "switch", "watch", "passed")
+_PHASE_UNDONE: Final = 5
+
+
+class NoAnswer(CtlError):
+    """The balancer may answer if it is asked again."""
+
+
+class Words:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._switched_back: set[int] = set()
+
+    def ask(self, report: Report, show: Callable[[str], None]) -> Answer:
+        start = [f"--state={report.state}"] if report.state else _of_request(report.request)
+        exit_code, output, errors = self._engine.execute(BALANCER, [*STEP, *start, *_of_engines(report.engines)])
+        if exit_code == WRONG_USAGE:
+            raise CtlError(errors.strip())
+        if exit_code != 0:
+            raise NoAnswer(errors.strip())
+        if report.site in self._switched_back and not report.engines.is_interrupted:
+            # That step has taken the switch back for a balancer's verdict.
+            return self.ask(replace(report, engines=replace(report.engines, is_interrupted=True)), show)
+        for line in errors.splitlines():
+            show(line.removeprefix("rosterd-deploy: "))
+        return _answer_in(output, report)
+
+    def tell(self, message: Renew | Cancel) -> None:
+        state = message.state
+        if state and isinstance(message, Cancel) and (state := _undone(state)):
+            self._switched_back.add(message.site)
+        if state:
+            self._engine.execute(BALANCER, [*STEP, f"--state={state}", "--renew"])
+
+
+def _undone(state: str) -> str:
+    """Return a state whose renewal switches back, if there is an old version that runs. 0.5.0 has no word for it."""
+    fields = json.loads(urlsafe_b64decode(state))
+    if fields["step"] not in _STEPS_ON_TRIAL or fields["switch"]["holds_requests"]:
+        return ""
+    fields["switch"]["phase"] = _PHASE_UNDONE
+    return urlsafe_b64encode(json.dumps(fields).encode()).decode()
+
+
+def _of_request(request: Request) -> Iterator[str]:
+    judging = request.judging
+    yield from ("--of-project", f"--name={quote(request.name)}", f"--owner={quote(request.owner)}")
+    yield from (f"--host={quote(host)}" for host in request.hosts)
+    yield from (f"--try={quote(path)}" for path in judging.paths)
+    yield from (f"--closes={quote(path)}" for path in judging.closed)
+    yield from (f"--skip-balancer={balancer}" for balancer in judging.skipped)
+    yield f"--wait={judging.wait_s}"
+    if judging.watch_s is not None:
+        yield f"--watch={judging.watch_s}"
+    flags = {
+        "--no-fallback": judging.no_fallback,
+        "--rollback": judging.is_rollback,
+        "--stop-first": request.stops_first,
+        "--recover": request.only_recovers,
+    }
+    yield from filter(flags.get, flags)
+
+
+def _of_engines(engines: Engines) -> Iterator[str]:
+    flags = {"--failed": engines.has_failed, "--approved": engines.is_approved, "--interrupted": engines.is_interrupted}
+    yield from filter(flags.get, flags)
+    yield from (f"{host},lost" for host in engines.lost_hosts)
+    for container in engines.containers:
+        state = str(container.is_running).lower(), str(container.restarts), container.health
+        labels = quote(container.try_label, safe=""), quote(container.fallback_label, safe="")
+        yield ",".join((str(container.host), container.id, container.name, "", *state, "", *labels))
+
+
+def _answer_in(output: str, report: Report) -> Answer:
+    state, commands, exit_code = report.state, [], None
+    for line in output.splitlines():
+        match line.split():
+            case ["state", token]:
+                state = token
+            case ["exit", code]:
+                exit_code = int(code)
+            case [verb, *refs] if verb in tuple(Verb):
+                commands.append(Command(Verb(verb), tuple(report.engines.among(refs))))
+    return Answer(report.site, state, tuple(commands), exit_code)

@@ -1,0 +1,147 @@
+"""The client's side of `rosterd_node.deploy_protocol`."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import queue
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from docker.errors import APIError
+
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
+from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, cause_of
+from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_node.deploy_protocol import (
+    UNKNOWN_VERSION,
+    VERSION,
+    Answer,
+    Cancel,
+    Message,
+    Progress,
+    Renew,
+    Report,
+    line_of,
+    message_in,
+)
+
+RETRY_S: Final = 1.0
+
+
+class Deploys:
+    """The deploys of all sites of a run. They share a connection, since sshd may allow only ten."""
+
+    def __init__(self, balancer: Host) -> None:
+        self._balancer = balancer
+        self._changing = threading.Lock()
+        self._channel: _Connection | Words | None = None
+        self._numbers = itertools.count()
+        self._sites: set[int] = set()
+
+    @contextlib.contextmanager
+    def site(self) -> Iterator[int]:
+        """Yield the number for a site's messages. The connection ends with the last site."""
+        with self._changing:
+            site = next(self._numbers)
+            self._sites.add(site)
+        try:
+            yield site
+        finally:
+            with self._changing:
+                self._sites.remove(site)
+                if not self._sites and isinstance(self._channel, _Connection):
+                    self._channel.close()
+                    self._channel = None
+
+    def ask(self, report: Callable[[], Report], show: Callable[[str], None], patience_s: float) -> Answer:
+        """The balancer may be restarting, so it gets new reports for a while. Raises CtlError."""
+        give_up_at, name = None, self._balancer.name
+        while True:
+            try:
+                return self._ask_once(report(), show)
+            except (NoAnswer, APIError) as error:
+                give_up_at = give_up_at or time.monotonic() + patience_s
+                if time.monotonic() >= give_up_at:
+                    raise CtlError(f"the balancer on {name} does not take part: {cause_of(error)}") from None
+            except CtlError as error:
+                raise CtlError(f"the balancer on {name} does not take part: {error}") from None
+            except FAILURES:
+                raise CtlError(f"the connection to the balancer on {name} is lost") from None
+            time.sleep(RETRY_S)
+
+    def tell(self, message: Renew | Cancel) -> None:
+        """If the message is lost, the next report has the same effect."""
+        with contextlib.suppress(*FAILURES):
+            self._open().tell(message)
+
+    def _ask_once(self, report: Report, show: Callable[[str], None]) -> Answer:
+        channel = self._open()
+        try:
+            return channel.ask(report, show)
+        except NoAnswer:
+            if isinstance(channel, _Connection) and channel.exit_code == UNKNOWN_VERSION:
+                return self._open().ask(report, show)
+            self._balancer.engine.container(BALANCER)  # raises if the host itself is lost, which no wait mends
+            raise
+
+    def _open(self) -> _Connection | Words:
+        with self._changing:
+            exit_code = self._channel.exit_code if isinstance(self._channel, _Connection) else None
+            if exit_code == UNKNOWN_VERSION:
+                self._channel = Words(self._balancer.engine)
+            elif self._channel is None or exit_code is not None:
+                self._channel = _Connection(self._balancer.engine)
+            return self._channel
+
+
+class _Connection:
+    """One process on the balancer. It has an `exit_code` once it has ended."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._conversation = engine.converse(BALANCER, [*STEP, f"--protocol={VERSION}"])
+        self._sending = threading.Lock()
+        self._inboxes: dict[int, queue.SimpleQueue[Message | None]] = {}
+        self._cause = ""
+        self.exit_code: int | None = None
+        threading.Thread(target=self._deliver, daemon=True).start()
+
+    def ask(self, report: Report, show: Callable[[str], None]) -> Answer:
+        inbox = self._inboxes[report.site] = queue.SimpleQueue()
+        if self.exit_code is not None:
+            raise NoAnswer(self._cause)
+        self.tell(report)
+        try:
+            while isinstance(message := inbox.get(timeout=TIMEOUT_S), Progress):
+                show(message.text)
+        except queue.Empty:
+            self.close()
+            raise NoAnswer(f"it has not responded for {TIMEOUT_S} s") from None
+        if not isinstance(message, Answer):
+            raise NoAnswer(self._cause)
+        return message
+
+    def tell(self, message: Report | Renew | Cancel) -> None:
+        with self._sending:
+            self._conversation.send(line_of(message))
+
+    def close(self) -> None:
+        self._conversation.close()
+
+    def _deliver(self) -> None:
+        stray = b""
+        while line := self._conversation.receive():
+            try:
+                message = message_in(line)
+                self._inboxes[message.site].put(message)
+            except (KeyError, ValueError):  # Docker prints some of its own errors here
+                stray = line
+                break
+        exit_code, error = self._conversation.close()
+        self._cause = error or stray.decode(errors="replace").strip() or f"it has ended with exit code {exit_code}"
+        self.exit_code = exit_code
+        for inbox in list(self._inboxes.values()):
+            inbox.put(None)
