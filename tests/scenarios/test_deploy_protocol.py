@@ -1,0 +1,71 @@
+"""rosterctl's connection to a real `rosterd deploy-step`, with web nodes in the place of containers."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from rosterd.releases.script import engines_in
+from rosterd_ctl.remote.conversation import Program
+from rosterd_ctl.remote.deploys import Deploys
+from rosterd_ctl.remote.hosts import Host
+from rosterd_node.deploy_protocol import Cancel, Judging, Report, Request, Verb
+from testbed.balancer import PROGRAM
+from tests.support import deploying
+from tests.support.deploying import MAX_STEPS, ask
+
+cluster = deploying.cluster
+
+
+class LocalEngine:
+    """Runs the commands for the balancer's container on this machine."""
+
+    def __init__(self, daemon, knows_protocol):
+        self.daemon, self.programs = daemon, []
+        self.options = [f"--settings={daemon.settings_file}", *([] if knows_protocol else ["--protocol=0"])]
+
+    def converse(self, _container, command):
+        self.programs.append(Program([*PROGRAM, *command[1:], *self.options], os.environ | dict(self.daemon.environ)))
+        return self.programs[-1]
+
+    def execute(self, _container, command):
+        done = self.daemon.command(*command[1:])
+        return done.returncode, done.stdout, done.stderr
+
+    def container(self, _name):
+        return {}
+
+
+@pytest.mark.parametrize("knows_protocol", [True, False])
+def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, knows_protocol):
+    balancers, site = cluster(2, replicas=1)
+    engine = LocalEngine(balancers[0].daemon, knows_protocol)
+    deploys = Deploys(Host("", engine, "web1", "", "", ""))
+    request, state, messages = Request("shop/app", "ann", ("web1",), Judging()), "", []
+
+    def report():
+        return Report(number, state, request, engines_in(site.report()))
+
+    def run_until(verb):
+        nonlocal state
+        for _ in range(MAX_STEPS):
+            answer = deploys.ask(report, messages.append, patience_s=30)
+            state = answer.state
+            if verb in (command.verb for command in answer.commands):
+                return
+        raise AssertionError(messages)
+
+    def versions():
+        return {ask(balancer, "GET /").version for balancer in balancers}
+
+    with deploys.site() as number:
+        run_until(Verb.START)
+        site.start("2")
+        engine.programs[0].close()
+        run_until(Verb.SWITCHED)
+        assert versions() == {"2"}
+        deploys.tell(Cancel(number, state))
+
+    balancers[0].until(lambda: versions() == {"1"}, "the switch back")
+    assert len(engine.programs) == (2 if knows_protocol else 1)
