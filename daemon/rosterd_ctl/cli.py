@@ -19,6 +19,7 @@ from rosterd_ctl.logs import show_logs
 from rosterd_ctl.output import check_writes
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
 from rosterd_ctl.release import commands as release
+from rosterd_ctl.release.releaser import Options
 from rosterd_ctl.release.switch import Judging
 from rosterd_ctl.remote.engine import FAILURES, cause_of, connect
 from rosterd_ctl.remote.hosts import balancer_among, reachable
@@ -122,6 +123,7 @@ def _of_release(command: Command) -> Command:
         paths("--closes", "closed", help="The new version refuses this path on purpose"),
         seconds("--wait", "wait_s", type=click.IntRange(1), default=60, help="Time for a start [default: 60]"),
         seconds("--watch", "watch_s", type=click.IntRange(0), help="Limit of the watch; 0 skips the verdict"),
+        click.option("--new-data", is_flag=True, help="Create volumes and folders that are gone anew, and empty"),
         click.option("--no-fallback", is_flag=True, help="Do not repeat a failed read on the old version"),
         click.option("--skip-balancer", "skipped", metavar="NAME", multiple=True, help="Go on without this balancer"),
     ]
@@ -152,12 +154,20 @@ def setup(*, yes: bool, opened: Sequence[str]) -> None:
 @_of_release
 @click.option("--skip-init", is_flag=True, help="Run no migration")
 @click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
-def deploy(*, services: Sequence[str], dry_run: bool, yes: bool, skip_init: bool, **judging: Any) -> None:  # noqa: ANN401
+def deploy(
+    *,
+    services: Sequence[str],
+    dry_run: bool,
+    yes: bool,
+    skip_init: bool,
+    new_data: bool,
+    **judging: Any,  # noqa: ANN401
+) -> None:
     """Release the project, and undo that if it is worse.
 
     It builds, migrates, switches the sites, and replaces the workers. A service with data changes only if it is named.
     """
-    options = release.Options(Judging(**judging), dry_run, yes, skip_init)
+    options = Options(Judging(**judging), dry_run, yes, skip_init, new_data)
     if not options.judging.is_rollback:
         release.deploy(Checkout(_selection()), services, options)
     elif services:
@@ -169,12 +179,19 @@ def deploy(*, services: Sequence[str], dry_run: bool, yes: bool, skip_init: bool
 @app.command(params=_project_options("-f", "--file"))
 @click.argument("number", metavar="[RELEASE]", type=click.IntRange(1), required=False)
 @_of_release
-def rollback(*, number: int | None, dry_run: bool, yes: bool, **judging: Any) -> None:  # noqa: ANN401
+def rollback(
+    *,
+    number: int | None,
+    dry_run: bool,
+    yes: bool,
+    new_data: bool,
+    **judging: Any,  # noqa: ANN401
+) -> None:
     """Return sites and workers to the previous release, or to RELEASE.
 
     It runs no migration, and leaves the services with data alone.
     """
-    options = release.Options(Judging(**judging, is_rollback=True), dry_run, yes)
+    options = Options(Judging(**judging, is_rollback=True), dry_run, yes, allows_new_data=new_data)
     release.rollback(Checkout(_selection()), number, options)
 
 

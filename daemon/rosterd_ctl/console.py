@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import click
 
@@ -52,3 +52,16 @@ def interrupt_on_signals() -> None:
 def ignore_interrupts() -> None:
     for number in _INTERRUPTS:
         signal.signal(number, signal.SIG_IGN)
+
+
+def on_interrupt(action: Callable[[], None]) -> None:
+    """Do this in the signal's handler. The exception may wait for other threads, and a SIGKILL may come first."""
+
+    def interrupt(*_: object) -> None:
+        ignore_interrupts()
+        action()
+        raise KeyboardInterrupt
+
+    for number in _INTERRUPTS:
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, interrupt)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import click
@@ -16,33 +16,48 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.output import relay
 from rosterd_ctl.project.checkout import Checkout, Targets
-from rosterd_ctl.release import history
-from rosterd_ctl.release.drift import drift
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.drift import drift, of_retired
 from rosterd_ctl.release.history import Release
-from rosterd_ctl.release.survey import survey
+from rosterd_ctl.release.supplies import tagged_on
+from rosterd_ctl.release.survey import retired_on, returned_hosts, survey
 from rosterd_ctl.remote.hosts import BALANCER, balancer_among, members, reachable
 from rosterd_ctl.remote.running import lock_of
 
 
 def show_history(targets: Targets, *, as_json: bool) -> None:
     with contextlib.ExitStack() as stack:
-        found = in_parallel(lambda host: survey(host, targets.project), reachable(targets.urls, stack))
-    releases = history.newest(copy for _, copy in found).releases
+        hosts = reachable(targets.urls, stack)
+        seen = survey(hosts, targets.project)
+        images = {fingerprint for host in hosts for fingerprint in tagged_on(host.engine, targets.project)}
+    images.update(fingerprint for state in seen.states for fingerprint in state.fingerprints.values())
     if as_json:
-        public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to")
         click.echo(
-            json.dumps({"releases": [{key: getattr(each, key) for key in public} for each in releases]}, indent=2)
+            json.dumps({"releases": [_fields_of(release, images) for release in seen.history.releases]}, indent=2)
         )
     else:
-        print_table([("RELEASE", "TIME", "PERSON", "COMMIT", "OUTCOME", "IMAGES"), *map(_row_of, releases)])
+        rows = (_row_of(release, images) for release in seen.history.releases)
+        print_table([("RELEASE", "TIME", "PERSON", "COMMIT", "OUTCOME", "IMAGES"), *rows])
 
 
-def _row_of(release: Release) -> tuple[str, ...]:
+def _fields_of(release: Release, on_hosts: Collection[str]) -> dict[str, object]:
+    public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to")
+    return {key: getattr(release, key) for key in public} | {"lost_images": _lost_images(release, on_hosts)}
+
+
+def _row_of(release: Release, on_hosts: Collection[str]) -> tuple[str, ...]:
     outcome = str(release.outcome)
     if release.rollback_to:
         outcome += f" (back to {release.rollback_to})"
-    images = ", ".join(dict.fromkeys(release.images.values()))
-    return str(release.number), release.time, release.person, release.commit or "-", outcome, images
+    lost = _lost_images(release, on_hosts)
+    images = [f"{image} (lost)" if image in lost else image for image in dict.fromkeys(release.images.values())]
+    return str(release.number), release.time, release.person, release.commit or "-", outcome, ", ".join(images)
+
+
+def _lost_images(release: Release, on_hosts: Collection[str]) -> list[str]:
+    """Return the images that a rollback to a release needs, and that no host has."""
+    needed = (service.image for service in release.services.values() if service.kind in (Kind.SITE, Kind.WORKER))
+    return sorted({str(image) for image in needed if image.fingerprint not in on_hosts})
 
 
 def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
@@ -54,13 +69,17 @@ def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
         exit_code = relay(command, balancer_among(hosts).engine.environ)
         if arguments[0] != "status" or not targets.name:
             return exit_code
-        found = in_parallel(lambda host: survey(host, targets.project), hosts)
+        seen = survey(hosts, targets.project)
+        hosts += returned_hosts(hosts, targets.project, seen.ledger, lambda urls: members(urls, stack))
+        retired = [
+            of_retired(container, host.name) for host, container in retired_on(hosts, targets.project, seen.ledger)
+        ]
     if any(
-        each.name == lock_of(targets.project) and each.is_running for state, _ in found for each in state.neighbours
+        each.name == lock_of(targets.project) and each.is_running for state in seen.states for each in state.neighbours
     ):
         say(f"note: {targets.project} is being released")
         return exit_code
-    problems = list(drift([state for state, _ in found], history.newest(copy for _, copy in found)))
+    problems = [*drift(seen.states, seen.history), *retired]
     for problem in problems:
         say(f"warning: {problem}")
     return exit_code or int(bool(problems))

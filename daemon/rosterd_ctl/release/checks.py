@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from rosterd_ctl.project.model import Document, Kind, Port, Service, Storage
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.model import Document, Kind, Mount, Port, Service, Storage
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.placement import shipped_path
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
@@ -41,6 +42,21 @@ def obstacles(wanted: Definitions, service: Service, host: HostState, started: C
     yield from _taken(service, host)
     yield from _networks(wanted, service, host)
     yield from _volumes(wanted, service, host)
+
+
+def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
+    """Docker would create it empty, and the app would start as if it were new."""
+    for mount in mounts:
+        if mount.source in host.missing:
+            yield (
+                f"its data {mount.source} is gone from {host.name}: restore it there, or begin without it "
+                "by `rosterctl deploy --new-data`"
+            )
+
+
+def require_data(mounts: Iterable[Mount], host: HostState) -> None:
+    if cause := next(missing_data(mounts, host), ""):
+        raise Refused(cause)
 
 
 def of_renaming(

@@ -42,7 +42,8 @@ class Definitions:
         mounts = (mount for each in services for mount in self.mounts(each, host))
         volumes = {}
         for name in {mount.source for mount in mounts if mount.storage is Storage.VOLUME and mount.source}:
-            volumes[self._key_of(name)] = _external(name) if name in host.volumes else self.project.volumes[name]
+            has_existed = name in host.volumes or name in host.missing
+            volumes[self._key_of(name)] = _external(name) if has_existed else self.project.volumes[name]
         networks = {}
         for key in {key for each in services for key in each.definition.get("networks", ())}:
             network = self.project.networks[key]
@@ -74,7 +75,11 @@ class Definitions:
     def _extra_hosts(self, service: Service, host: HostState) -> list[str]:
         """The name of a service on another host leads to that host, where its port is published."""
         published = [each.name for each in self.remote_needs(service, host) if each.fixed_ports]
-        return [f"{name}:{self.placement.hosts[name][0].address}" for name in sorted(published)]
+        return [
+            f"{name}:{self.placement.hosts[name][0].address}"
+            for name in sorted(published)
+            if self.placement.hosts[name]
+        ]
 
     def _volume(self, mount: Mount) -> Document:
         volume = {"target": mount.target, "read_only": not mount.is_writable}

@@ -6,10 +6,12 @@ from collections.abc import Iterator, Sequence
 
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.history import History
-from rosterd_ctl.remote.running import HostState
+from rosterd_ctl.remote.running import Container, HostState
 
 
 def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    for host in hosts:
+        yield from _misplaced_data(host)
     if release := history.unfinished:
         yield f"release {release.number} by {release.person} is unfinished: if its run has died, deploy again"
     elif history.current:
@@ -19,17 +21,30 @@ def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
                 yield from _of_running(name, hosts, history)
 
 
+def of_retired(container: Container, host: str) -> str:
+    state = "still runs" if container.is_running else "is left of"
+    return f"{container.name} on {host} {state} {container.origin}, and is retired: `rosterctl deploy` removes it"
+
+
+def _misplaced_data(host: HostState) -> Iterator[str]:
+    for container in host.containers:
+        for target, recorded in host.misplaced(container).items():
+            yield (
+                f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
+                f"{recorded}: run `docker rm --force {container.name}` there, and then `rosterctl deploy`"
+            )
+
+
 def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
-    started_on = next((each.hosts[service] for each in reversed(history.kept) if service in each.hosts), ())
     if not serving:
         yield f"{service} is not running"
-    elif lacking := sorted(set(started_on) - serving):
+    elif lacking := sorted(set(history.hosts_of(service)) - serving):
         yield f"{service} is not running on {', '.join(lacking)}"
 
 
 def _of_running(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
-    last_replaced = max((each.number for each in history.kept if service in each.replaced), default=None)
+    last_start = None if history.services[service].kind is Kind.DATA else history.last_start_of(service)
     for host in hosts:
         for container in host.running(service):
             where = f"{container.name} on {host.name}"
@@ -37,5 +52,5 @@ def _of_running(service: str, hosts: Sequence[HostState], history: History) -> I
                 yield f"{where} is {container.status}: see `rosterctl logs {service}`"
             elif container.health == "unhealthy":
                 yield f"{where} is unhealthy: see `rosterctl logs {service}`"
-            if last_replaced and container.release != last_replaced:
-                yield f"{where} is not of release {history.kept[-1].number}: a deploy replaces it"
+            if last_start and container.release != last_start.number:
+                yield f"{where} is not of release {history.standing[-1].number}: a deploy replaces it"

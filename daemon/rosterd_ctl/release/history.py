@@ -5,13 +5,13 @@ Each host of the project keeps a copy, which only root can read: the definitions
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Project
+from rosterd_ctl.project.model import Project, Service
 from rosterd_ctl.remote.running import Container, HostState
 
 RESTORABLE: Final = 5
@@ -26,7 +26,11 @@ class Outcome(StrEnum):
     KEPT = "kept"
     UNDONE = "undone"
     PARTIAL = "partial"
-    """Some services run it and others do not, since a second failure came during its end."""
+    """The last look has found a fault. If the release had passed, it keeps its `project`, and is what should run."""
+
+    @property
+    def is_open(self) -> bool:
+        return self in (Outcome.UNFINISHED, Outcome.FINISHING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +51,20 @@ class Release:
     """Where each service was started."""
     completed: tuple[str, ...] = ()
     """The services that did their work and ended, with exit code 0. They are not missed afterwards."""
+
+    @property
+    def services(self) -> Mapping[str, Service]:
+        return self.project.services if self.project else {}
+
+    @property
+    def stands(self) -> bool:
+        """True if it has passed and ended, whole or in part."""
+        return self.outcome is Outcome.KEPT or (self.outcome is Outcome.PARTIAL and self.project is not None)
+
+    def with_completed(self, containers: Iterable[Container]) -> Release:
+        own = (container for container in containers if container.release == self.number)
+        completed = {container.service for container in own if container.has_completed}
+        return replace(self, completed=tuple(sorted(completed.union(self.completed))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,49 +92,87 @@ class History:
         return len(self.releases) + 1
 
     @property
-    def kept(self) -> list[Release]:
-        return [each for each in self.releases if each.outcome is Outcome.KEPT]
+    def standing(self) -> list[Release]:
+        return [release for release in self.releases if release.stands]
 
     @property
     def current(self) -> Project | None:
         """What should be running."""
-        return self.kept[-1].project if self.kept else None
+        return self.standing[-1].project if self.standing else None
+
+    @property
+    def services(self) -> Mapping[str, Service]:
+        return self.current.services if self.current else {}
 
     @property
     def unfinished(self) -> Release | None:
-        is_open = self.releases and self.releases[-1].outcome in (Outcome.UNFINISHED, Outcome.FINISHING)
-        return self.releases[-1] if is_open else None
+        return self.releases[-1] if self.releases and self.releases[-1].outcome.is_open else None
+
+    @property
+    def is_partial(self) -> bool:
+        return self._last_effective is not None and self._last_effective.outcome is Outcome.PARTIAL
+
+    @property
+    def _last_effective(self) -> Release | None:
+        """The last release that has left a change behind."""
+        effective = (Outcome.KEPT, Outcome.PARTIAL)
+        return next((release for release in reversed(self.releases) if release.outcome in effective), None)
+
+    def last_start_of(self, service: str) -> Release | None:
+        return next((release for release in reversed(self.standing) if service in release.hosts), None)
+
+    def hosts_of(self, service: str) -> tuple[str, ...]:
+        release = self.last_start_of(service)
+        return release.hosts[service] if release else ()
+
+    def project_with(self, service: str, number: int | None = None) -> Project | None:
+        """Return the definitions of a release, or if they are forgotten, the newest ones that have a service."""
+        named = [release for release in self.releases if release.number == number]
+        candidates = (*named, *reversed(self.standing))
+        return next((release.project for release in candidates if service in release.services), None)
 
     def in_service(self, host: HostState, service: str) -> list[Container]:
         """Return the containers of a service that run, or whose work was done during their release."""
-        done = {each.number for each in self.kept if service in each.completed}
+        done = {release.number for release in self.standing if service in release.completed}
         return [each for each in host.of(service) if each.is_running or (each.has_completed and each.release in done)]
 
     def begun(self, release: Release, layout: Layout) -> History:
         return replace(self, serial=self.serial + 1, layout=layout, releases=(*self.releases, release))
 
-    def with_outcome(self, outcome: Outcome, completed: tuple[str, ...] = ()) -> History:
-        """Set the outcome of the last release, and forget the definitions that nothing can return to."""
-        last = replace(self.releases[-1], outcome=outcome, completed=completed)
+    def with_last(self, last: Release) -> History:
+        """Replace the last release, and forget the definitions that nothing can return to."""
         changed = replace(self, releases=(*self.releases[:-1], last))
-        needed = [*changed.kept[-RESTORABLE:], changed.unfinished]
+        kept = [release for release in changed.standing if release.outcome is Outcome.KEPT]
+        needed = [*kept[-RESTORABLE:], *changed.standing[-RESTORABLE:], changed.unfinished]
+        # Only its definitions say that a partial release has passed, which matters while its containers run.
+        needed += (release for release in map(changed.last_start_of, changed.services) if release not in kept)
         releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)
         return replace(self, serial=self.serial + 1, releases=releases)
 
     def rollback_target(self, number: int | None) -> tuple[Release, Project]:
-        """Return a release, or else the last kept one with other sites or workers than run now. Raises Refused."""
-        restorable = {each.number: (each, each.project) for each in self.kept if each.project}
+        """Return a release by its number, or else the one to which a rollback leads. Raises Refused."""
+        restorable = {release.number: (release, release.project) for release in self.standing if release.project}
         if number is None:
-            ran = [each.project for each in self.releases if each.outcome in (Outcome.KEPT, Outcome.PARTIAL)]
-            running = ran[-1].version if ran and ran[-1] else None
-            earlier = [each for each, (_, project) in restorable.items() if project.version != running]
-            if not earlier:
-                raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
-            number = earlier[-1]
+            number = self._previous()
         if number not in restorable:
             choice = ", ".join(map(str, restorable)) or "none"
             raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
         return restorable[number]
+
+    def _previous(self) -> int:
+        """Return the target of a partial rollback, or else the last release with other sites or workers."""
+        last = self._last_effective
+        if last and last.rollback_to and last.outcome is Outcome.PARTIAL:
+            return self.target_of(last.number, last.rollback_to)
+        running = last.project.version if last and last.project else None
+        for release in reversed(self.standing):
+            if release.project and release.project.version != running:
+                return release.number
+        raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
+
+    def target_of(self, rollback: int, target: int) -> int:
+        """A rollback may push its own target out of the last releases. It has the same definitions."""
+        return target if self.releases[target - 1].project else rollback
 
 
 def newest(copies: Iterable[History]) -> History:

@@ -6,7 +6,7 @@ One rule stands above the Compose file: data stays where it is. What would move 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
 
@@ -51,6 +51,15 @@ def place(project: Project, urls: Sequence[str], hosts: Sequence[HostState], bef
         paths=before.paths | {host.name: _paths(project, placed, host, before) for host in in_use},
     )
     return Placement(placed, layout)
+
+
+def as_placed(
+    project: Project, names: Mapping[str, Collection[str]], hosts: Sequence[HostState], layout: Layout
+) -> Placement:
+    """Return the placement of a release that has run before. `names` has the hosts of each service."""
+    placed = {service: [host for host in hosts if host.name in names.get(service, ())] for service in project.services}
+    paths = {host.name: _paths(project, placed, host, layout) for host in hosts}
+    return Placement(placed, replace(layout, paths=paths))
 
 
 # --- hosts -------------------------------------------------------------------------------------------------------
@@ -144,8 +153,9 @@ def _paths(
     for container, mount, path in _paths_in_use(project.name, services, host):
         if paths.setdefault(mount.source, path) != path:
             raise Refused(
-                f"{mount.source} is {paths[mount.source]} on {host.name}, but {container} uses {path}: write the "
-                "right one into the Compose file as an absolute path, and remove the containers that use the other"
+                f"{mount.source} is {paths[mount.source]} on {host.name}, but {container} uses {path}. To return "
+                f"to the first, run `docker rm --force {container}` there, and deploy. To keep the second, write it "
+                "into the Compose file as an absolute path"
             )
     for mount in sorted(relative, key=lambda each: each.source):
         if mount.source not in paths:
@@ -195,6 +205,9 @@ def mounts_on(project: str, service: Service, host: HostState, layout: Layout) -
         elif not mount.source and present and mount.target in present[0].mounts:
             inherited = present[0].mounts[mount.target]
             mounts.append(replace(mount, storage=inherited.storage, source=inherited.source))
+        elif not mount.source and (recorded := host.data.get(service.name, {}).get(mount.target)):
+            storage = Storage.PATH if recorded.startswith("/") else Storage.VOLUME
+            mounts.append(replace(mount, storage=storage, source=recorded))
         else:
             mounts.append(mount)
     return mounts

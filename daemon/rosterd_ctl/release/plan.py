@@ -15,6 +15,7 @@ from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.placement import place, shipped_path
 from rosterd_ctl.remote.running import CONFIG_HASH, DIGEST, Container, HostState
+from rosterd_ctl.remote.serving import Serving
 
 
 class Action(Enum):
@@ -71,6 +72,20 @@ class Plan:
     def is_empty(self) -> bool:
         return not self.steps and not self.removed
 
+    @property
+    def created(self) -> list[Service]:
+        return _created_by(self.steps)
+
+    def ended_drains(self, serving: Serving) -> Iterator[str]:
+        """A drain belongs to a container, so it ends when that is replaced."""
+        drained = {(server.service, server.host) for server in serving.servers if server.is_drained}
+        for step in self.steps:
+            for host in (host for host in step.replicas if (step.service.name, host) in drained):
+                yield (
+                    f"{step.service.name} is drained on {host}, and its new containers there get requests: "
+                    "drain them afterwards, or take that host out of x-rosterd.hosts"
+                )
+
     def rows(self) -> Iterator[tuple[str, ...]]:
         """Yield each service with its kind, its hosts, and what happens to it."""
         happenings = {step.service.name: str(step) for step in self.steps} | dict(self.left)
@@ -79,6 +94,10 @@ class Plan:
             yield name, self.wanted.project.services[name].kind, hosts, happening
         for name in self.removed:
             yield name, "-", "-", "stop, and keep its volumes"
+
+
+def _created_by(steps: Sequence[Step]) -> list[Service]:
+    return [step.service for step in steps if step.action is not Action.RESUME]
 
 
 def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
@@ -95,33 +114,43 @@ class _Planner:
             either = (*self._project.services.values(), *self._released.services.values())
             data = {each.name for each in either if each.kind is Kind.DATA} & self._released.services.keys()
             self._project = self._project.with_services_of(self._released, data)
+            for name, service in request.project.services.items():
+                if service.kind is Kind.DATA and (newest := history.project_with(name)):  # it may have been dropped
+                    self._project = self._project.with_services_of(newest, [name])
         self._services = self._project.services
         self._wanted = Definitions(self._project, place(self._project, request.urls, hosts, history.layout))
         self._placed = self._wanted.placement.hosts
 
     def plan(self) -> Plan:
-        steps = self._steps()
-        created = [step.service for step in steps if step.action is not Action.RESUME]
-        removed = self._removed()
-        self._refuse_obstacles(created)
-        untouched = [each for each in self._services.values() if each not in created]
-        behind = {each.name for each in untouched if not self._is_current(each)}
-        # A rollback has to know a database of plain Compose too, to lead the other hosts there.
-        adopted = {each.name for each in untouched if each.kind is Kind.DATA and not self._is_missing(each)}
-        adopted -= self._released.services.keys()
-        others = self._released.services.keys() - self._services.keys() - set(removed)
-        still_there = {name for name in others if any(host.of(name) for host in self._hosts)}
-        stepped = {step.service.name for step in steps}
+        steps, removed = self._steps(), self._removed()
+        self._refuse_obstacles(steps)
+        created, stepped = _created_by(steps), {step.service.name for step in steps}
+        untouched = [service for service in self._services.values() if service not in created]
+        outdated = [service for service in untouched if not self._is_current(service)]
+        behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
         return Plan(
             wanted=self._wanted,
-            result=self._project.with_services_of(self._released, (behind - adopted) | still_there),
+            result=self._result(outdated, removed),
             steps=steps,
             removed=removed,
-            left={each.name: self._why_left(each) for each in untouched if each.name not in stepped},
-            behind=[] if self._request.is_rollback else sorted((behind - stepped) | self._left_on_old_image(created)),
+            left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
+            behind=[] if self._request.is_rollback else sorted(behind),
             notes=list(dict.fromkeys(self._notes(created))),
             questions=list(dict.fromkeys(self._questions(created, removed))),
         )
+
+    def _result(self, outdated: Sequence[Service], removed: Sequence[str]) -> Project:
+        """Return the project with each service that this release leaves alone as it was last released."""
+        as_released = set()
+        for service in outdated:
+            # A rollback has to know a database of plain Compose too, to lead the other hosts there.
+            is_running_data = service.kind is Kind.DATA and not self._is_missing(service)
+            if service.name in self._released.services or not is_running_data:
+                as_released.add(service.name)
+        for name in self._released.services.keys() - self._services.keys() - set(removed):
+            if any(host.of(name) for host in self._hosts):
+                as_released.add(name)
+        return self._project.with_services_of(self._released, as_released)
 
     # --- what differs ----------------------------------------------------------------------------------------------
 
@@ -153,8 +182,10 @@ class _Planner:
             has_image = host.fingerprints.get(container.image_id) == service.image.fingerprint
             has_shipped_files = any(mount.storage is Storage.SHIPPED for mount in service.mounts)
             has_definition = container.labels.get(CONFIG_HASH, "") == self._request.config_hashes.get(service.name)
-            return has_image and has_definition and not has_shipped_files
-        has_passed = service.kind is Kind.DATA or any(each.number == container.release for each in self._history.kept)
+            return has_image and has_definition and not has_shipped_files and not host.misplaced(container)
+        has_passed = service.kind is Kind.DATA or any(
+            each.number == container.release for each in self._history.standing
+        )
         return has_passed and container.labels.get(DIGEST) == self._wanted.digest(service, host)
 
     def _replicas(self, service: Service, host: HostState) -> int:
@@ -175,6 +206,8 @@ class _Planner:
         present = {each.service for host in self._hosts for each in host.containers}
         if self._request.is_rollback:
             present &= self._released.services.keys()
+            migrations = (name for name, service in self._released.services.items() if service.kind is Kind.MIGRATION)
+            present -= {name for name in migrations if any(host.running(name) for host in self._hosts)}
         return sorted(present - self._services.keys() - set(self._request.inactive))
 
     # --- the steps -------------------------------------------------------------------------------------------------
@@ -229,9 +262,22 @@ class _Planner:
 
     # --- what the user is told -------------------------------------------------------------------------------------
 
-    def _refuse_obstacles(self, created: Sequence[Service]) -> None:
+    def _dangers_to_data(self, step: Step) -> Iterator[str]:
+        service = step.service
+        for host in self._placed[service.name]:
+            if step.action is Action.RESUME:
+                for container in host.of(service.name):
+                    yield from checks.missing_data(container.mounts.values(), host)
+                continue
+            yield from checks.missing_data(self._wanted.mounts(service, host), host)
+            has_other_image = host.data_images.get(service.name) not in (None, service.image.fingerprint)
+            if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
+                yield f"it is gone, and another image has run on its data: run `rosterctl deploy {service.name}`"
+
+    def _refuse_obstacles(self, steps: Sequence[Step]) -> None:
+        created = _created_by(steps)
         names = {each.name for each in created}
-        obstacles: list[str] = []
+        obstacles = [f"{step.service.name}: {danger}" for step in steps for danger in self._dangers_to_data(step)]
         known = {*self._services, *self._request.inactive}
         departing = [(host, each) for host in self._hosts for each in host.containers if each.service not in known]
         for service in created:
@@ -299,4 +345,4 @@ class _Planner:
         for name in removed:
             yield f"{name} is not part of this release, and is stopped; its volumes stay"
         for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
-            yield f"{name} has left the file and does not respond: its containers keep their version if it returns"
+            yield f"{name} has left the file and does not respond: what is replaced is retired there"

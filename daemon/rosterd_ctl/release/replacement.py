@@ -11,6 +11,7 @@ from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
+from rosterd_ctl.release.last_look import STEADY_S
 from rosterd_ctl.release.plan import Step
 from rosterd_ctl.remote.engine import FAILURES
 from rosterd_ctl.remote.hosts import Host
@@ -18,8 +19,6 @@ from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import Container, container_in
 from rosterd_node.registrar.swap import Swap, stop
 
-STEADY_S: Final = 10.0
-"""A container that has run for so long has not died at its start."""
 MAX_RETRIES: Final = 8
 """With `restart: on-failure`, Docker would repeat a migration for ever."""
 
@@ -46,15 +45,11 @@ class Replacement:
         """Create the new containers, without starting them."""
 
         def create_on(lock: Lock) -> Swap:
-            host = lock.host
-            before = {each.id: each for each in host.containers(self.project, self.name)}
-            wanted = self.step.replicas.get(host.name, 0)
-            if wanted:
-                host.engine.create(documents[host.name], self.name, len(before) + wanted)
-            new = [each.id for each in host.containers(self.project, self.name) if each.id not in before]
-            if len(new) != wanted:
-                raise CtlError(f"Compose has created {len(new)} of {wanted} containers of {self.name} on {host.name}")
-            return Swap.of(host.engine.api, [each.id for each in before.values() if each.is_running], new)
+            host, new = lock.host, []
+            old = [container.id for container in host.containers(self.project, self.name) if container.is_running]
+            if count := self.step.replicas.get(host.name):
+                new = [container.id for container in host.create(documents[host.name], self.name, count)]
+            return Swap.of(host.engine.api, old, new)
 
         self._swaps = dict(zip(self._locks, in_parallel(create_on, self._locks), strict=True))
 
@@ -106,7 +101,7 @@ class Replacement:
     def is_ready(self) -> bool:
         """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died."""
         is_ready = True
-        for host, container in self._new():
+        for host, container in self.new():
             if container.has_completed and not self.has_old:  # a job that nothing waits for
                 continue
             if container.status != "running" or container.restarts:
@@ -121,15 +116,15 @@ class Replacement:
 
     def has_completed(self) -> bool:
         """Return whether a migration has ended. Raises CtlError if it has failed."""
-        ((host, container),) = self._new()
+        ((host, container),) = self.new()
         if container.is_running and container.restarts < MAX_RETRIES:
             return False
         if container.is_running or container.exit_code:
             stop(host.engine.api, container.id)
-            raise self._failure(host, container, f"has failed, with exit code {container.exit_code}")
+            raise CtlError(f"{self.name} has failed, with exit code {container.exit_code}")
         return True
 
-    def _new(self) -> list[tuple[Host, Container]]:
+    def new(self) -> list[tuple[Host, Container]]:
         found: list[tuple[Host, Container]] = []
         for lock, swap in self._swaps.items():
             found += ((lock.host, container_in(lock.host.engine.api.inspect_container(each))) for each in swap.new)

@@ -1,4 +1,4 @@
-"""Carries out a plan, and keeps or undoes it as a whole.
+"""Tries a plan out, and decides whether the release has passed. The settlement then makes the winner run.
 
 Nothing old is removed until everything new has passed and the history says so. Whoever finds an unfinished release
 there can therefore undo it, or finish it.
@@ -8,16 +8,23 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.console import ignore_interrupts, say
+from rosterd_ctl.console import ignore_interrupts, on_interrupt, say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.project.model import Document, Kind
-from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.release.history import Outcome, Release
 from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.last_look import STEADY_S
+from rosterd_ctl.release.ledger import Replica
+from rosterd_ctl.release.migration import Migration
 from rosterd_ctl.release.plan import Action, Plan, Step
-from rosterd_ctl.release.replacement import STEADY_S, Replacement
+from rosterd_ctl.release.replacement import Replacement
+from rosterd_ctl.release.settlement import Ending, Settlement
+from rosterd_ctl.release.supplies import Supplies
+from rosterd_ctl.release.survey import state_of
 from rosterd_ctl.release.switch import Run, Switch
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 
@@ -25,29 +32,41 @@ POLL_S: Final = 0.25
 REMIND_S: Final = 15.0
 
 
+class _SiteFailed(CtlError):
+    """Its switch has ended without a decision of this run."""
+
+
 class Rollout:
     """`documents` has the Compose file of each host."""
 
-    def __init__(self, run: Run, journal: Journal, documents: Mapping[str, Document]) -> None:
-        self._run, self._journal, self._documents = run, journal, documents
+    def __init__(self, run: Run, journal: Journal, supplies: Supplies, documents: Mapping[str, Document]) -> None:
+        self._run, self._journal, self._supplies, self._documents = run, journal, supplies, documents
         self._switches: list[Switch] = []
         self._replacements: list[Replacement] = []
 
-    def carry_out(self, plan: Plan) -> Outcome:
+    def carry_out(self, plan: Plan) -> Ending:
         try:
+            on_interrupt(lambda: self._decide(is_approved=False))
             for step in plan.steps:
                 self._take(step)
             self._await_verdicts()
             for replacement in self._unjudged:
-                self._await_steady(replacement)
+                with self._on_trial(replacement):
+                    self._await_steady(replacement)
             self._check_all()
+            passed = self._as_passed()
             ignore_interrupts()
             self._journal.require_locks()
         except (KeyboardInterrupt, *FAILURES) as error:
             ignore_interrupts()
             say(f"undoing the release: {cause_of(error)}")
-            return self._undo()
-        return self._keep()
+            self._undo()
+        else:
+            self._keep(passed)
+        unended = [
+            f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
+        ]
+        return Settlement(self._run, self._journal, self._supplies).settle(unended)
 
     @property
     def _unjudged(self) -> list[Replacement]:
@@ -59,7 +78,8 @@ class Rollout:
         if service.kind is Kind.WORKER and step.action is Action.REPLACE:
             self._await_verdicts()
         for needed in (each for each in self._unjudged if each.name in service.needs):
-            self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._run.judging.wait_s)
+            with self._on_trial(needed):
+                self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._run.judging.wait_s)
         say(f"{service.name}: {step.action.value}")
         replacement = Replacement(self._run.project, step, self._journal.locks)
         self._replacements.append(replacement)
@@ -71,32 +91,51 @@ class Rollout:
         elif service.kind is Kind.SITE:
             self._switch(replacement)
         else:
-            self._swap(replacement)
+            with self._on_trial(replacement):
+                self._swap(replacement)
 
-    def _migrate(self, migration: Replacement) -> None:
-        """A migration is never stopped half way, so that of an interrupted release may still run."""
+    @contextlib.contextmanager
+    def _on_trial(self, replacement: Replacement) -> Iterator[None]:
+        """A rollback of a site goes on without a worker that fails, since an undo would bring the bad site back."""
+        try:
+            yield
+        except _SiteFailed:
+            raise
+        except FAILURES as error:
+            release = self._journal.release
+            has_site = any(release.services[name].kind is Kind.SITE for name in release.replaced)
+            if not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
+                raise
+            say(f"going on without {replacement.name}: {cause_of(error)}")
+            replacement.revert()
+            self._replacements.remove(replacement)
 
-        def is_free() -> bool:
-            containers = (
-                each for host in self._run.hosts for each in host.containers(self._run.project, migration.name)
-            )
-            return not any(each.is_running for each in containers)
+    def _create(self, replacement: Replacement) -> None:
+        replacement.create(self._documents)
+        self._journal.add_replicas(Replica.of(host.name, container) for host, container in replacement.new())
 
-        self._await(is_free, f"an earlier run of {migration.name} to end")
-        migration.create(self._documents)
-        migration.start()
-        self._await(migration.has_completed, f"{migration.name} to complete")
+    def _migrate(self, replacement: Replacement) -> None:
+        def has_completed() -> bool:
+            try:
+                return replacement.has_completed()
+            finally:  # afterwards, so that the last lines are shown too
+                migration.show_progress()
+
+        self._create(replacement)
+        replacement.start()
+        migration = Migration(*replacement.new()[0])
+        self._await(has_completed)
 
     def _switch(self, site: Replacement) -> None:
         """Return once the new version serves. Its watch goes on beside that of the next site."""
-        site.create(self._documents)
+        self._create(site)
         switch = Switch(self._run, site.name, site)
         switch.start()
         self._switches.append(switch)
         self._await(lambda: switch.is_serving)
 
     def _swap(self, replacement: Replacement) -> None:
-        replacement.create(self._documents)
+        self._create(replacement)
         replacement.swap()
         if replacement.step.service.kind is Kind.DATA:  # from here on, an undo leaves it alone
             if replacement.has_old:
@@ -104,6 +143,13 @@ class Rollout:
             else:
                 self._await(replacement.is_ready, f"the HEALTHCHECK of {replacement.name}", self._run.judging.wait_s)
             replacement.commit()
+            self._record_data()
+
+    def _record_data(self) -> None:
+        journal = self._journal
+        states = [state_of(host, self._run.project, journal.ledger) for host in self._run.hosts]
+        journal.ledger = journal.ledger.with_hosts(states)
+        journal.save()
 
     def _await_verdicts(self) -> None:
         self._await(lambda: all(each.has_passed for each in self._switches))
@@ -130,7 +176,7 @@ class Rollout:
     def _check_sites(self) -> None:
         for switch in self._switches:
             if not switch.is_alive():
-                raise CtlError(f"{switch.name} has failed")
+                raise _SiteFailed(f"{switch.name} has failed")
 
     def _check_all(self) -> None:
         """What has passed earlier may have failed since."""
@@ -138,50 +184,40 @@ class Rollout:
             switch.has_passed = False
         self._await_verdicts()
         for replacement in self._unjudged:
-            replacement.is_ready()
+            with self._on_trial(replacement):
+                replacement.is_ready()
 
-    def _keep(self) -> Outcome:
-        self._journal.note(Outcome.FINISHING)
+    def _as_passed(self) -> Release:
+        containers = [container for replacement in self._unjudged for _, container in replacement.new()]
+        release = self._journal.release.with_completed(containers)
+        passed = {replacement.name for replacement in self._replacements}
+        replaced = tuple(name for name in release.replaced if name in passed)
+        return replace(release, outcome=Outcome.FINISHING, replaced=replaced)
+
+    def _keep(self, passed: Release) -> None:
+        try:
+            self._journal.amend(passed)
+        except CtlError as error:
+            raise CtlError(f"{error}. The next deploy or rollback ends release {passed.number}") from None
         for replacement in self._replacements:
-            with contextlib.suppress(*FAILURES):  # `conclude` finds what is left
+            with contextlib.suppress(*FAILURES):  # the settlement finds what is left
                 replacement.commit()
         self._end_switches(is_approved=True)
-        return self._conclude()
 
-    def _undo(self) -> Outcome:
+    def _undo(self) -> None:
         """The sites go back first: they have the visitors, and the new ones may need the new workers."""
         self._end_switches(is_approved=False)
         for replacement in reversed([each for each in self._replacements if not each.is_committed]):
             try:
                 replacement.revert()
             except FAILURES as error:
-                say(f"{replacement.name}: not undone on every host: {cause_of(error)}")
-        return self._conclude()
+                say(f"{replacement.name}: {cause_of(error)}")
 
-    def _end_switches(self, *, is_approved: bool) -> None:
+    def _decide(self, *, is_approved: bool) -> None:
         for switch in self._switches:
             switch.decide(is_approved=is_approved)
+
+    def _end_switches(self, *, is_approved: bool) -> None:
+        self._decide(is_approved=is_approved)
         for switch in self._switches:
             switch.join()
-
-    def _conclude(self) -> Outcome:
-        if any(switch.exit_code is None for switch in self._switches):
-            return self._journal.release.outcome
-        return self._journal.conclude()
-
-
-def recover(run: Run, journal: Journal) -> Outcome:
-    """Finish or undo the release of a run that has died. The guards have started again what it had stopped."""
-    release = journal.release
-    has_passed = release.outcome is Outcome.FINISHING
-    say(f"{'finishing' if has_passed else 'undoing'} release {release.number}, which {release.person} has left")
-    switches = [Switch(run, name) for name in release.replaced if journal.services[name].kind is Kind.SITE]
-    for switch in switches:
-        if has_passed:
-            switch.decide(is_approved=True)
-        switch.start()
-    for switch in switches:
-        switch.join()
-    if any(switch.exit_code != 0 for switch in switches):
-        return release.outcome
-    return journal.conclude()

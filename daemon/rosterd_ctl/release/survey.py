@@ -2,34 +2,70 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from docker.errors import APIError
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Storage
 from rosterd_ctl.project.sources import SEEDED_AT
-from rosterd_ctl.release.history import History
+from rosterd_ctl.release.history import History, newest
+from rosterd_ctl.release.ledger import Ledger, ledger_in, merged
 from rosterd_ctl.release.stored import history_in
+from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import fingerprint_of
-from rosterd_ctl.remote.running import (
-    PROJECT,
-    ROOT,
-    HostState,
-    environment_in,
-    folder_of,
-    neighbour_in,
-)
-from rosterd_node.registrar.guard import HISTORY
+from rosterd_ctl.remote.running import PROJECT, ROOT, Container, HostState, environment_in, folder_of, neighbour_in
+from rosterd_node.registrar.guard import HISTORY, LEDGER
+
+Reach = Callable[[Sequence[str]], list[Host]]
+"""Connects to the members at these URLs. Raises Refused."""
 
 
-def survey(host: Host, project: str) -> tuple[HostState, History]:
-    engine, path = host.engine, f"{folder_of(project)}/{HISTORY}"
+@dataclass(frozen=True, slots=True)
+class Survey:
+    states: list[HostState]
+    history: History
+    ledger: Ledger
+
+
+def survey(hosts: Sequence[Host], project: str) -> Survey:
+    found = dict(zip(hosts, in_parallel(lambda host: _read(host, project), hosts), strict=True))
+    history = newest(copy for _, copy, _ in found.values())
+    ledger = merged([copy for _, _, copy in found.values()], history)
+    return Survey(in_parallel(lambda host: _with_ledger(host, found[host][0], ledger), hosts), history, ledger)
+
+
+def state_of(host: Host, project: str, ledger: Ledger) -> HostState:
+    """Read a host again, while this run has the lock and with it the newest ledger."""
+    state, _, _ = _read(host, project)
+    return _with_ledger(host, state, ledger)
+
+
+def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
+    with contextlib.suppress(APIError):  # a prune takes the container through which the files are read
+        return _read_once(host, project)
+    return _read_once(host, project)
+
+
+def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
+    engine, folder = host.engine, folder_of(project)
     containers = host.containers(project)
+    history, ledger = History(), Ledger()
     with engine.mounted(host.image, ROOT) as window:
-        stored = engine.read(window, path)
-        own = History() if stored is None else history_in(stored, f"{path} on {host.name}")
-        paths = {mount.source for each in containers for mount in each.mounts.values()}
-        paths.update(own.layout.paths.get(host.name, {}).values())
-        seeded = [each for each in paths if each.startswith(f"{folder_of(project)}/{Storage.SEEDED}/")]
-        untouched = frozenset(each for each in seeded if host.changed_at(window, each) in (SEEDED_AT, None))
-    images = {each: found for each in {one.image_id for one in containers} if (found := engine.image(each))}
+        if (content := engine.read(window, f"{folder}/{HISTORY}")) is not None:
+            history = history_in(content, f"{folder}/{HISTORY} on {host.name}")
+        if (content := engine.read(window, f"{folder}/{LEDGER}")) is not None:
+            ledger = ledger_in(content, f"{folder}/{LEDGER} on {host.name}")
+        paths = {mount.source for container in containers for mount in container.mounts.values()}
+        paths.update(history.layout.paths.get(host.name, {}).values())
+        seeded = [path for path in paths if path.startswith(f"{folder}/{Storage.SEEDED}/")]
+        untouched = frozenset(path for path in seeded if host.changed_at(window, path) in (SEEDED_AT, None))
+    image_ids = {container.image_id for container in containers}
+    images = {image_id: image for image_id in image_ids if (image := engine.image(image_id))}
     everything = map(neighbour_in, engine.api.containers(all=True))
     state = HostState(
         name=host.name,
@@ -37,11 +73,48 @@ def survey(host: Host, project: str) -> tuple[HostState, History]:
         address=host.address,
         has_balancer=bool(host.settings),
         containers=tuple(containers),
-        neighbours=tuple(each for each in everything if each.labels.get(PROJECT) != project),
-        fingerprints={key: fingerprint_of(each) for key, each in images.items()},
-        image_environments={key: environment_in(each) for key, each in images.items()},
-        volumes={each["Name"]: each for each in engine.api.volumes()["Volumes"] or ()},
-        networks={each["Name"]: each for each in engine.api.networks()},
+        neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
+        fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
+        image_environments={image_id: environment_in(image) for image_id, image in images.items()},
+        volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
+        networks={network["Name"]: network for network in engine.api.networks()},
         untouched=untouched,
+        now=engine.now(),
     )
-    return state, own
+    return state, history, ledger
+
+
+def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
+    """Leave out the retired containers, and add where the data should be."""
+    retired = {replica.id for replica in ledger.retired}
+    recorded = ledger.data.get(host.name, {})
+    sources = {source for data in recorded.values() for source in data.sources.values()}
+    paths = {source for source in sources if source.startswith("/")}
+    return replace(
+        state,
+        containers=tuple(container for container in state.containers if container.short_id not in retired),
+        data={service: data.sources for service, data in recorded.items()},
+        data_images={service: data.image for service, data in recorded.items() if data.image},
+        missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
+    )
+
+
+def former_host(name: str, url: str, reach: Reach) -> list[Host]:
+    """Return a host that has left the Compose file, if it responds and its URL has not passed to another one."""
+    with contextlib.suppress(Refused):
+        return [host for host in reach([url]) if host.name == name]
+    return []
+
+
+def returned_hosts(hosts: Sequence[Host], project: str, ledger: Ledger, reach: Reach) -> list[Host]:
+    """Connect to the further hosts with retired containers. Only live ones are tried, since a dead one takes long."""
+    names = {replica.host for replica in ledger.retired} - {host.name for host in hosts}
+    if names:
+        names &= serving(hosts, project).alive_hosts
+    return [host for name in sorted(names) for host in former_host(name, ledger.urls[name], reach)]
+
+
+def retired_on(hosts: Sequence[Host], project: str, ledger: Ledger) -> Iterator[tuple[Host, Container]]:
+    for host in hosts:
+        if retired := {replica.id for replica in ledger.retired if replica.host == host.name}:
+            yield from ((host, container) for container in host.containers(project) if container.short_id in retired)

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import io
 import json
 import os
 import tarfile
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
 from docker.utils import kwargs_from_env, parse_repository_tag
+from requests import PreparedRequest, Response
 from urllib3.exceptions import HTTPError
 
 from rosterd_ctl.errors import CtlError, Refused
@@ -28,6 +32,22 @@ FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 """What any call to an engine may raise."""
 
 TIMEOUT_S: Final = 120
+_WHERE: Final = "Rosterctl-Host"
+
+
+class _Client(docker.APIClient):
+    """Names its host in every error, since most calls go to several hosts at once."""
+
+    where = ""
+
+    def send(self, request: PreparedRequest, **options: Any) -> Response:  # noqa: ANN401
+        try:
+            response = super().send(request, **options)
+        except OSError as error:
+            error.add_note(self.where)
+            raise
+        response.headers[_WHERE] = self.where
+        return response
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +60,9 @@ class Engine:
     @property
     def platform(self) -> str:
         return f"linux/{self.api.version()['Arch']}"
+
+    def now(self) -> float:
+        return datetime.fromisoformat(self.api.info()["SystemTime"]).timestamp()
 
     def inspect_image(self, name: str) -> Document:
         return dict(self.api.inspect_image(name))  # type: ignore[no-untyped-call]
@@ -99,6 +122,7 @@ class Engine:
         try:
             yield container
         finally:
+            # A window that was pruned meanwhile has made files look missing, so this error must not be hidden.
             self.api.remove_container(container, force=True)
 
 
@@ -112,11 +136,12 @@ def connect(url: str) -> Iterator[Engine]:
             environ["DOCKER_HOST"] = f"unix://{stack.enter_context(ssh.engine_socket(environ['DOCKER_HOST']))}"
         if environ["DOCKER_HOST"].startswith("unix://"):
             environ |= {"DOCKER_TLS_VERIFY": "", "DOCKER_CERT_PATH": ""}
+        where = url or "this machine"
         try:
-            api = docker.APIClient(timeout=TIMEOUT_S, **kwargs_from_env(environ))
+            api = _Client(timeout=TIMEOUT_S, **kwargs_from_env(environ))
         except DockerException as error:
-            where = url or "this machine"
             raise Refused(f"Docker does not respond at {where}: see that `docker ps` works there ({error})") from None
+        api.where = where
         # The SDK keeps a connection for each URL, and sshd allows ten sessions.
         api.headers["Connection"] = "close"
         yield Engine(stack.enter_context(api), environ)
@@ -143,9 +168,13 @@ def cause_of(error: BaseException) -> str:
     if isinstance(error, CtlError):
         return str(error)
     if isinstance(error, APIError):
-        return f"Docker says: {error.explanation}"
+        headers = {} if error.response is None else dict(error.response.headers)
+        return f"Docker on {headers.get(_WHERE, 'a host')} says: {error.explanation}"
     if isinstance(error, KeyboardInterrupt):
         return "interrupted"
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}"
-    return f"the connection to a host is lost ({error})"
+    if isinstance(error, OSError) and error.errno == errno.ENOSPC:
+        return f"this machine's disk is full: make room, also in {tempfile.gettempdir()}"
+    where, *_ = getattr(error, "__notes__", ["a host"])
+    return f"the connection to {where} is lost ({error})"

@@ -8,16 +8,20 @@ import json
 import posixpath
 import sys
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from http import HTTPStatus
 from typing import Final
 
+from docker.errors import APIError
+from docker.types import Mount
 from docker.utils import decode_json_header
 
 from rosterd_ctl.console import say
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.running import (
     PROJECT,
@@ -50,6 +54,37 @@ class Host:
         listed = self.engine.api.containers(all=True, filters={"label": labels})
         inspected = (self.engine.container(each["Id"]) for each in listed)
         return [container_in(each) for each in inspected if each]
+
+    def create(self, document: Document, service: str, count: int) -> list[Container]:
+        """Create further containers of a service, without starting them."""
+        before = {container.id for container in self.containers(document["name"], service)}
+        try:
+            self.engine.create(document, service, len(before) + count)
+        except CtlError as error:
+            raise CtlError(f"on {self.name}, {error}") from None
+        new = [container for container in self.containers(document["name"], service) if container.id not in before]
+        if len(new) != count:
+            raise CtlError(f"Compose has created {len(new)} of {count} containers of {service} on {self.name}")
+        return new
+
+    def missing_among(self, paths: Collection[str]) -> set[str]:
+        if not paths or self._has_all(paths):
+            return set()
+        return {path for path in paths if not self._has_all([path])}
+
+    def _has_all(self, paths: Collection[str]) -> bool:
+        """The engine refuses a mount of this form if its source is missing. With `binds`, it would create that."""
+        api = self.engine.api
+        mounts = [Mount(f"/probe/{number}", path, "bind", read_only=True) for number, path in enumerate(paths)]
+        try:
+            probe = api.create_container(self.image, host_config=api.create_host_config(mounts=mounts))
+        except APIError as error:
+            if error.status_code == HTTPStatus.BAD_REQUEST:
+                return False
+            raise
+        with contextlib.suppress(APIError):  # it may have been pruned
+            api.remove_container(probe["Id"])
+        return True
 
     def shipped(self, path: str) -> bytes | None:
         """Return the archive of files that have travelled here."""

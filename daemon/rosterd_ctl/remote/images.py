@@ -59,6 +59,17 @@ def is_for(inspected: Document, platform: str) -> bool:
     return bool(inspected["Architecture"] == platform.removeprefix("linux/").partition("/")[0])
 
 
+def find(engine: Engine, fingerprint: str, likely_name: str) -> str | None:
+    """Return a reference to an image, also if it has lost its name."""
+    if engine.image(likely_name):
+        return likely_name
+    for listed in engine.api.images():
+        is_unverified = any(name.startswith(IN_TRANSIT) for name in listed["RepoTags"] or ())
+        if not is_unverified and (image := engine.image(listed["Id"])) and fingerprint_of(image) == fingerprint:
+            return str(image["Id"])
+    return None
+
+
 # --- on this machine ---------------------------------------------------------------------------------------------
 
 

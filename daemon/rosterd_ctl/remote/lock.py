@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import secrets
 import subprocess
 import threading
 import time
@@ -13,14 +14,17 @@ from typing import IO, Final, cast
 
 from docker.errors import APIError
 
+from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import folder_of, lock_of
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
 from rosterd_node.registrar import guard
 from rosterd_node.registrar.swap import Swap
 
 OWNER: Final = "org.rosterd.owner"
+RUN: Final = "org.rosterd.run"
+GUARD_IN_IMAGE: Final = "/opt/rosterd/daemon/rosterd_node/registrar/guard.py"
 SIGN_OF_LIFE_S: Final = 2.0
 FREED_WITHIN_S: Final = 10.0
 """The guard of a run that has just ended may still be at work."""
@@ -32,6 +36,8 @@ class Lock:
         self._input, self._output = cast("IO[bytes]", process.stdin), cast("IO[bytes]", process.stdout)
         self._speaking = threading.RLock()
         self._swaps: dict[str, Swap] = {}
+        self._last_words = "the connection has ended"
+        self.keeps_ledger = False
 
     def tell(self, **message: object) -> None:
         """Raises CtlError if the lock is lost."""
@@ -44,13 +50,14 @@ class Lock:
 
     def await_answer(self) -> str:
         """Return nothing, or the last words of a guard that has ended."""
-        last = "the connection has ended"
         for line in self._output:
             if line.strip() == guard.OK.encode():
                 return ""
-            if line.strip() and b"--help" not in line:
-                last = line.decode(errors="replace").strip()
-        return last
+            if line.strip() == guard.KEEPS_LEDGER.encode():
+                self.keeps_ledger = True
+            elif line.strip() and b"--help" not in line:
+                self._last_words = line.decode(errors="replace").strip()
+        return self._last_words
 
     def guard(self, service: str, swap: Swap | None) -> None:
         """Have the host revert a swap if this run dies; with None, no longer."""
@@ -73,11 +80,12 @@ class Lock:
 @contextlib.contextmanager
 def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
     """Raises Refused."""
-    name, folder = lock_of(project), folder_of(project)
+    name, folder, run = lock_of(project), folder_of(project), secrets.token_hex(8)
     _await_free(host, name, project)
     command = ["docker", "run", "--interactive", f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
     command += ["--network=none", "--userns=host", "--cap-drop=ALL", "--cap-add=DAC_OVERRIDE", "--log-driver=none"]
     command += [
+        f"--label={RUN}={run}",
         "--security-opt=label=disable",
         f"--volume={ENGINE_SOCKET}:{ENGINE_SOCKET}",
         f"--volume={folder}:{folder}",
@@ -94,7 +102,9 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
         lock, is_over = Lock(host, process), threading.Event()
         try:
             if complaint := lock.await_answer():
-                raise _refusal(host, name, complaint)
+                raise _refusal(host, name, run, complaint)
+            if not lock.keeps_ledger:
+                say(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
             threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
             yield lock
         finally:
@@ -119,11 +129,13 @@ def _await_free(host: Host, name: str, project: str) -> None:
             host.engine.api.remove_container(container["Id"])
 
 
-def _refusal(host: Host, name: str, complaint: str) -> Refused:
-    if "already in use" in complaint:
+def _refusal(host: Host, name: str, run: str, complaint: str) -> Refused:
+    container = host.engine.container(name)
+    if container and container["Config"]["Labels"].get(RUN) != run:
         return Refused("another release of this project has just begun: wait for its end")
     with contextlib.suppress(APIError):
-        host.engine.api.remove_container(name, force=True)
-    if "No module named" in complaint:
-        return Refused(f"rosterd on {host.name} is older than rosterctl: run `rosterctl setup`")
+        if container:
+            host.engine.api.remove_container(container["Id"], force=True)
+        if host.engine.read(AGENT, GUARD_IN_IMAGE) is None:
+            return Refused(f"rosterd on {host.name} is older than rosterctl: run `rosterctl setup`")
     return Refused(f"cannot take the lock on {host.name}: {complaint}")

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Final
 
 from rosterd_ctl.project.model import Document, Mount, Port, Storage
+from rosterd_ctl.remote.serving import SHORT_ID
 
 PROJECT: Final = "com.docker.compose.project"
 SERVICE: Final = "com.docker.compose.service"
@@ -42,6 +44,16 @@ class Container:
     mounts: Mapping[str, Mount] = field(default_factory=dict)
     """By target. Each is a volume or a path."""
     ports: tuple[Port, ...] = ()
+    started_at: float = 0.0
+    restart_policy: Document = field(default_factory=dict)
+
+    @property
+    def short_id(self) -> str:
+        return self.id[:SHORT_ID]
+
+    @property
+    def origin(self) -> str:
+        return f"release {self.release}" if self.release else "plain Compose's version"
 
     @property
     def service(self) -> str:
@@ -81,6 +93,32 @@ class HostState:
     networks: Mapping[str, Document] = field(default_factory=dict)
     untouched: frozenset[str] = frozenset()
     """The paths of seeded files that no app has written."""
+    now: float = float("inf")
+    """By the host's own clock."""
+    data: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """The recorded volume or path of each writable mount, by service and target."""
+    data_images: Mapping[str, str] = field(default_factory=dict)
+    """The fingerprint of the image with which each service has last run."""
+    missing: frozenset[str] = frozenset()
+    """The recorded volumes and paths that are gone."""
+
+    def without_missing(self) -> HostState:
+        """Forget the data that is gone, so that it is created anew."""
+        data = {}
+        for service, sources in self.data.items():
+            data[service] = {target: source for target, source in sources.items() if source not in self.missing}
+        return replace(self, data=data, missing=frozenset())
+
+    def misplaced(self, container: Container) -> dict[str, str]:
+        """Return, by target, the recorded data that a container of plain Compose has exchanged for other."""
+        if container.release is not None:
+            return {}
+        in_use = {mount.source for replica in self.present(container.service) for mount in replica.mounts.values()}
+        recorded = self.data.get(container.service, {}).items()
+        return {target: source for target, source in recorded if target in container.mounts and source not in in_use}
+
+    def all_of(self, service: str) -> list[Container]:
+        return [container for container in self.containers if container.service == service]
 
     def of(self, service: str) -> list[Container]:
         """Return the containers of a service that have ever run."""
@@ -104,6 +142,8 @@ def container_in(inspected: Document) -> Container:
         exit_code=state["ExitCode"],
         restarts=inspected["RestartCount"],
         health=(state.get("Health") or {}).get("Status", ""),
+        started_at=datetime.fromisoformat(state["StartedAt"]).timestamp(),
+        restart_policy=inspected["HostConfig"]["RestartPolicy"],
         image_id=inspected["Image"],
         environment=environment_in(inspected),
         mounts=_mounts_in(inspected),

@@ -7,6 +7,7 @@ Each line of its input is a JSON object, which it answers with `ok`. An empty ob
 
     swaps     all swaps that are open on this host
     history   the new text of the project's history
+    ledger    the new text of its ledger
     shipped   the digests of the shipped files to keep; others that no container has are deleted
 """
 
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import queue
 import shutil
 import socket
@@ -33,7 +35,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 OK = "ok"
+KEEPS_LEDGER = "this guard keeps a ledger"
+"""Its first line. The guard of 0.5.0 ignores that key."""
 HISTORY = "history.json"
+LEDGER = "ledger.json"
 OPEN_SWAPS = Path("/swaps.json")
 """In the container's own file system, which outlasts a reboot and ends with the lock."""
 
@@ -48,11 +53,12 @@ def _serve(api: docker.APIClient, folder: Path) -> None:
     lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 
     def read() -> None:
-        for line in sys.stdin.buffer:
+        for line in os.fdopen(sys.stdin.fileno(), "rb"):  # Python aborts at its end if a thread holds `sys.stdin`
             lines.put(line)
         lines.put(b"")
 
     threading.Thread(target=read, daemon=True).start()
+    print(KEEPS_LEDGER)  # noqa: T201
     while True:
         print(OK, flush=True)  # noqa: T201
         try:
@@ -65,6 +71,8 @@ def _serve(api: docker.APIClient, folder: Path) -> None:
 
 
 def _obey(api: docker.APIClient, folder: Path, message: dict[str, Any]) -> None:
+    if "ledger" in message:  # first, so that it knows every release of the history
+        write_durably(folder / LEDGER, message["ledger"])
     if "history" in message:
         write_durably(folder / HISTORY, message["history"])
     if "swaps" in message:
@@ -81,6 +89,8 @@ def _prune(api: docker.APIClient, shipped: Path, kept: Collection[str]) -> None:
 
 
 def _open_swaps() -> list[Swap]:
+    if not OPEN_SWAPS.exists():
+        return []
     return [Swap(each["old"], each["new"]) for each in json.loads(OPEN_SWAPS.read_bytes())]
 
 
@@ -97,9 +107,12 @@ def main() -> None:
     """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
     api, folder = docker.from_env().api, Path(sys.argv[1])
     if not OPEN_SWAPS.exists():
-        write_durably(OPEN_SWAPS, "[]")
-        folder.chmod(0o700)
-        _serve(api, folder)
+        try:
+            write_durably(OPEN_SWAPS, "[]")
+            folder.chmod(0o700)
+            _serve(api, folder)
+        except OSError as error:
+            print(f"cannot record the release ({error.strerror or error}): check that host's disk", flush=True)  # noqa: T201
     with ThreadPoolExecutor() as pool:
         for swap in _open_swaps():
             pool.submit(_revert, api, swap)

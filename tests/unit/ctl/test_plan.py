@@ -317,7 +317,7 @@ def test_only_a_job_that_ended_during_its_release_is_not_missed(running):
     ]
     running.change("web1", containers=tuple(ended))
     assert "worker web1" in running.steps()
-    running.history = running.history.with_outcome(Outcome.KEPT, ("worker",))
+    running.history = running.history.with_last(replace(running.history.releases[-1], completed=("worker",)))
     assert running.plan().is_empty
 
 

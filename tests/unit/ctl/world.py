@@ -81,7 +81,7 @@ class World:
         replaced = tuple(each.service.name for each in plan.steps if each.service.kind in (Kind.SITE, Kind.WORKER))
         hosts = {each.service.name: tuple(each.replicas) for each in plan.steps}
         release = Release(number, "", "", "", {}, project=plan.result, replaced=replaced, hosts=hosts)
-        history = self.history.begun(release, plan.wanted.placement.layout).with_outcome(outcome)
+        history = self.history.begun(release, plan.wanted.placement.layout).with_last(replace(release, outcome=outcome))
         self.history = history_in(text_of(history).encode(), "")
 
     def run(self, host, service, *mounts, labels=(), **fields):

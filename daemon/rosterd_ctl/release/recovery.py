@@ -1,0 +1,43 @@
+"""Ends the release of a run that has died."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from rosterd_ctl.console import say
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.settlement import Ending, Settlement
+from rosterd_ctl.release.supplies import Supplies
+from rosterd_ctl.release.switch import Run, Switch
+
+
+def recover(run: Run, journal: Journal, supplies: Supplies) -> Ending:
+    """A release that had passed is finished, and any other is undone.
+
+    The exception is a rollback that has switched a site: undoing that would give visitors the bad version again.
+    """
+    release = journal.release
+    say(f"clearing up release {release.number}, which {release.person} has left")
+    is_rollback = release.rollback_to is not None
+    sites = [name for name in release.replaced if release.services[name].kind is Kind.SITE]
+    switches = [Switch(run, name) for name in sites]
+    for switch in switches:
+        if release.outcome is Outcome.FINISHING or is_rollback:
+            switch.decide(is_approved=True)  # the balancers keep only a version that has the requests
+        switch.start()
+    for switch in switches:
+        switch.join()
+    if unended := [switch.name for switch in switches if switch.exit_code != 0]:
+        return Ending(
+            release.outcome, problems=[f"the switch of {name} has not ended, as said above" for name in unended]
+        )
+    if is_rollback and any(_running_releases(run, name) == {release.number} for name in sites):
+        journal.amend(replace(release, outcome=Outcome.FINISHING))
+    return Settlement(run, journal, supplies).settle()
+
+
+def _running_releases(run: Run, service: str) -> set[int | None]:
+    containers = (container for host in run.hosts for container in host.containers(run.project, service))
+    return {container.release for container in containers if container.is_running}

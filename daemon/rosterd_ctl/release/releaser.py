@@ -1,0 +1,268 @@
+"""One run of a deploy or a rollback: survey, recover, plan, ask, lock, send, roll out, report."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from rosterd_ctl.console import confirm, print_table, say
+from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.drift import of_retired
+from rosterd_ctl.release.goal import as_it_runs, assumed_attempt, running_replicas
+from rosterd_ctl.release.history import Outcome, Release
+from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.last_look import Fault, Look
+from rosterd_ctl.release.ledger import Attempt, Ledger, Replica
+from rosterd_ctl.release.migration import running_migrations
+from rosterd_ctl.release.plan import Action, Plan, Request, plan_of
+from rosterd_ctl.release.recovery import recover
+from rosterd_ctl.release.rollout import Rollout
+from rosterd_ctl.release.settlement import GRACE_S, POLL_S, Ending
+from rosterd_ctl.release.supplies import Supplies
+from rosterd_ctl.release.survey import Reach, former_host, retired_on, returned_hosts, survey
+from rosterd_ctl.release.switch import Judging, Run
+from rosterd_ctl.remote.balancer import serving
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.hosts import Host, balancer_among
+from rosterd_ctl.remote.lock import Lock, locked
+from rosterd_ctl.remote.serving import Serving
+from rosterd_node.registrar.swap import remove
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    judging: Judging
+    is_dry_run: bool = False
+    yes: bool = False
+    skips_migrations: bool = False
+    allows_new_data: bool = False
+
+
+class Releaser:
+    """Holds the connections of one run, and what it has last seen on the hosts."""
+
+    def __init__(
+        self, targets: Targets, person: str, options: Options, reach: Reach, local: Callable[[], Engine]
+    ) -> None:
+        self._targets, self._project, self._options, self._reach = targets, targets.project, options, reach
+        self.hosts = reach(targets.urls)
+        self._run = Run(self._project, person, self.hosts, balancer_among(self.hosts), options.judging)
+        self.supplies = Supplies(self._project, self.hosts, local)
+
+    def open(self) -> Release | None:
+        """Survey the hosts. If a release is unfinished, end it, and return it."""
+        self._survey()
+        self._add_former_hosts()
+        self._returned = returned_hosts(self.hosts, self._project, self.seen.ledger, self._reach)
+        if not self.seen.history.unfinished or self._options.is_dry_run:
+            return None
+        with self._locked() as locks:
+            return self._recover(locks)
+
+    def roll_back(self, number: int | None) -> None:
+        ended = self.open()
+        if ended and ended.rollback_to and number in (None, ended.rollback_to):
+            number = self.seen.history.target_of(ended.number, ended.rollback_to)
+        elif number is None and ended and ended.outcome is Outcome.UNDONE:
+            say("done: the unfinished release is undone. To go further back, run this again")
+            return
+        target, project = self.seen.history.rollback_target(number)
+        say(f"returning to release {target.number}, of {target.time} by {target.person}")
+        self.release(Request(project, self._targets.hosts, is_rollback=True), target.commit, target.number)
+
+    def release(self, request: Request, commit: str, rollback_to: int | None = None) -> None:
+        """Raises CtlError unless the requested project runs in the end."""
+        options = self._options
+        request = replace(request, runs_migrations=not request.is_rollback and not options.skips_migrations)
+        states = self.seen.states
+        if options.allows_new_data:
+            states = [state.without_missing() for state in states]
+        plan = plan_of(request, states, self.seen.history)
+        before = self._look()
+        self._show(plan, before.serving)
+        if plan.is_empty:
+            self._confirm_running(plan, request, before)
+            return
+        self.supplies.require(plan.wanted, plan.created)
+        confirm(plan.questions, yes=options.yes or options.is_dry_run)
+        if options.is_dry_run:
+            return
+        migrations = [step.service.name for step in plan.steps if step.action is Action.MIGRATE]
+        for migration in running_migrations(self.hosts, self._project, migrations):
+            migration.await_end()  # without the lock, which a rollback may need meanwhile
+        release = self._record_of(plan, commit, rollback_to)
+        with self._locked() as locks:
+            self._require_unchanged()
+            journal = Journal(self.seen.history, self._remove_retired(), locks)
+            self.supplies.send(plan.wanted, plan.created)
+            journal.ledger = self._with_attempt(journal.ledger, plan, request, Look(self.seen.states, before.serving))
+            journal.begin(release, plan.wanted.placement.layout)
+            documents = {state.name: plan.wanted.document(state, release.number) for state in states}
+            ending = Rollout(self._run, journal, self.supplies, documents).carry_out(plan)
+        _report(release, plan, ending)
+
+    # --- the hosts -------------------------------------------------------------------------------------------------
+
+    def _survey(self) -> None:
+        self.seen = survey(self.hosts, self._project)
+
+    def _look(self) -> Look:
+        return Look(self.seen.states, serving(self.hosts, self._project, self._options.judging.skipped))
+
+    def _add_former_hosts(self) -> None:
+        """A host that has left the file must not go on serving its old version. The plan asks about a silent one."""
+        names = {host.name for host in self.hosts}
+        former = {name: url for name, url in self.seen.history.layout.urls.items() if name not in names}
+        for name, url in former.items():
+            self.hosts += former_host(name, url, self._reach)
+        if former:
+            self._survey()
+
+    @contextlib.contextmanager
+    def _locked(self) -> Iterator[list[Lock]]:
+        """All runs begin with the same host, so that one of two gets every lock."""
+
+        def lock(host: Host) -> Lock:
+            return stack.enter_context(locked(host, self._project, self._run.person))
+
+        with contextlib.ExitStack() as stack:
+            first, *others = sorted(self.hosts, key=lambda host: host.name)
+            yield [lock(first), *in_parallel(lock, others)]
+
+    def _require_unchanged(self) -> None:
+        def basis() -> object:
+            return self.seen.history, {container.id for state in self.seen.states for container in state.containers}
+
+        planned_for = basis()
+        self._survey()
+        if basis() != planned_for:
+            raise Refused("the project has changed on the hosts since the plan was made: run this again")
+
+    def _remove_retired(self) -> Ledger:
+        """Return the ledger without them. This needs no lock, since no release returns to a retired container."""
+        hosts = [*self.hosts, *self._returned]
+        for host, container in retired_on(hosts, self._project, self.seen.ledger):
+            say(f"{container.service}: removing the retired {container.name} on {host.name}")
+            remove(host.engine.api, container.id)
+        return self.seen.ledger.without_retired_on([host.name for host in hosts])
+
+    def _recover(self, locks: Sequence[Lock]) -> Release | None:
+        self._survey()
+        history = self.seen.history
+        if history.unfinished is None:  # it was alive, and has just ended
+            return None
+        journal = Journal(history, self._remove_retired(), locks)
+        if journal.ledger.attempt.release != journal.release.number:
+            journal.ledger = replace(journal.ledger, attempt=assumed_attempt(history, self.seen.states))
+        ending = recover(self._run, journal, self.supplies)
+        summary = _summary(f"release {journal.release.number}", ending)
+        if ending.outcome.is_open:
+            raise CtlError(summary)
+        say(summary)
+        self._survey()
+        return journal.release
+
+    # --- before the first step -------------------------------------------------------------------------------------
+
+    def _show(self, plan: Plan, served: Serving) -> None:
+        print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
+        retired = retired_on([*self.hosts, *self._returned], self._project, self.seen.ledger)
+        notes = [*plan.notes, *(of_retired(container, host.name) for host, container in retired)]
+        notes += plan.ended_drains(served)
+        for note in notes:
+            say(f"note: {note}")
+
+    def _confirm_running(self, plan: Plan, request: Request, look: Look) -> None:
+        """An empty plan says that the right containers exist, and not that they work."""
+        waiting = f", but the changes to {', '.join(plan.behind)} wait" if plan.behind else ""
+        if not self._options.is_dry_run:
+            self._remove_retired()
+            if faults := self._lasting_faults(plan, request, look):
+                raise CtlError(f"nothing has changed, but {'; '.join(map(str, faults))}")
+        say(f"nothing to do{waiting}")
+
+    def _lasting_faults(self, plan: Plan, request: Request, look: Look) -> list[Fault]:
+        give_up_at = time.monotonic() + GRACE_S
+        while True:
+            faults = look.faults(as_it_runs(plan.result, look.hosts))
+            excused = self._excused(faults, plan, request)
+            if self.seen.history.is_partial:  # repeating the command must not turn that into a success
+                excused = []
+            lasting = [fault for fault in faults if fault.service not in excused]
+            if not lasting or time.monotonic() >= give_up_at:
+                for fault in (fault for fault in faults if fault not in lasting):
+                    say(f"warning: {fault}")
+                return lasting
+            time.sleep(POLL_S)
+            self._survey()
+            look = self._look()
+
+    def _excused(self, faults: Sequence[Fault], plan: Plan, request: Request) -> list[str]:
+        """Return the sites that are down already, and the failing services that this run is not about."""
+        excused = []
+        for name in (fault.service for fault in faults):
+            is_left_alone = name in request.inactive or (request.named and name not in request.named)
+            if is_left_alone or plan.result.services[name].kind is Kind.SITE:
+                excused.append(name)
+        return excused
+
+    def _with_attempt(self, ledger: Ledger, plan: Plan, request: Request, look: Look) -> Ledger:
+        attempt = Attempt(
+            release=self.seen.history.next_number,
+            before=tuple(running_replicas(look.hosts)),
+            replicas={step.service.name: dict(step.replicas) for step in plan.steps},
+            excused=tuple(self._excused(look.faults(as_it_runs(plan.result, look.hosts)), plan, request)),
+        )
+        # Only the balancers know the containers that 0.5.0 has started on a host that is down now.
+        servers = (server for server in look.serving.servers if server.host in ledger.urls)
+        ledger = ledger.with_replicas(Replica(server.id, server.host, server.service) for server in servers)
+        return replace(ledger.with_hosts(look.hosts), attempt=attempt)
+
+    def _record_of(self, plan: Plan, commit: str, rollback_to: int | None) -> Release:
+        running = {fingerprint for state in self.seen.states for fingerprint in state.fingerprints.values()}
+        running.update(step.service.image.fingerprint for step in plan.steps)
+        services = sorted(plan.result.services.items())
+        return Release(
+            number=self.seen.history.next_number,
+            time=datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+            person=self._run.person,
+            commit=commit,
+            images={name: str(service.image) for name, service in services if service.image.fingerprint in running},
+            rollback_to=rollback_to,
+            project=plan.result,
+            replaced=tuple(step.service.name for step in plan.steps if step.service.kind in (Kind.SITE, Kind.WORKER)),
+            removed=tuple(plan.removed),
+            hosts={step.service.name: tuple(step.replicas) for step in plan.steps},
+        )
+
+
+def _report(release: Release, plan: Plan, ending: Ending) -> None:
+    title = f"release {release.number} of {plan.result.name}"
+    if ending.outcome is Outcome.KEPT:
+        for problem in ending.problems:
+            say(f"warning: {problem}")
+        say(f"done: {title}" + (f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""))
+        return
+    summary = _summary(title, ending)
+    if not ending.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):
+        summary += "; what a migration has changed stays"
+    raise CtlError(summary)
+
+
+def _summary(title: str, ending: Ending) -> str:
+    problems = "; ".join(ending.problems)
+    if ending.outcome.is_open:
+        return f"{title} is unfinished: {problems}. Mend that, and run `rosterctl deploy` or `rosterctl rollback`"
+    if ending.outcome is Outcome.PARTIAL and ending.has_passed:
+        return f"only a part of {title} runs: {problems}"
+    if ending.outcome is Outcome.PARTIAL:
+        return f"{title} has failed, and the version before is not back in full: {problems}"
+    if problems:
+        return f"{title} is {ending.outcome}, but {problems}"
+    return f"{title} is {ending.outcome}"
