@@ -50,6 +50,7 @@ from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.report import Report, min_serving
 from rosterd.releases.degradation import Errors
+from rosterd.releases.findings import Outcome
 from rosterd.releases.standing import Progress
 from rosterd.services.claims import REMEMBER_S
 from rosterd.services.routes import default_service
@@ -110,7 +111,7 @@ def _deploy(progress: Progress) -> schema.Deploy:
         "abandoned": progress.is_abandoned,
         "requests": verdict.new.total,
         "failed": verdict.new.errors + verdict.new.refusals,
-        "fallbacks": verdict.got.get("rescued", 0),
+        "fallbacks": verdict.got.get(Outcome.RESCUED, 0),
     }
 
 

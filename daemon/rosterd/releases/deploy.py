@@ -248,7 +248,7 @@ def paths_to_try(deploy: Deploy, verdict: Verdict) -> tuple[str, ...]:
     """During the watch, a page that gets no response is rehearsed too, if its reads may be repeated."""
     if deploy.step is Step.TRY:
         return deploy.paths
-    stalled = verdict.notes.get("stalled")
+    stalled = verdict.notes.stalled
     if stalled and deploy.step is Step.WATCH and deploy.switch.falls_back and not _why_not_paths([stalled]):
         return (stalled,)
     return ()

@@ -13,14 +13,16 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from typing import Any, Final
 
 from rosterd.escaping import printable
 from rosterd.releases.counters import Sample
+from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.rehearsal import Tried, compare_statuses
 from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.switch import IDENTITY_LENGTH, MAX_REPLICAS, Phase, Switch
-from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
+from rosterd.releases.verdict import Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.system.stored_json import OF_DAMAGE
 from rosterd_node.route_syntax import check_path
@@ -81,7 +83,7 @@ def answer_of(answer: Standing | Conflict) -> bytes:
     if isinstance(answer, Conflict):
         return _encoded({"other": fields_of(answer.switch), "silent_s": round(answer.silent_s, 1)})
     verdict = answer.verdict
-    notes = {kind: verdict.notes[kind][:MAX_TEXT] for kind in NOTES if kind in verdict.notes}
+    notes = _texts_of(verdict.notes)
     fields = {
         "phase": int(answer.phase),
         "settled": answer.is_settled,
@@ -90,7 +92,7 @@ def answer_of(answer: Standing | Conflict) -> bytes:
         "no_fallback": answer.no_fallback[:MAX_TEXT],
         "evidence": _numbers_of(verdict),
         "example": "",
-        "got": [verdict.got.get(outcome, 0) for outcome in OUTCOMES],
+        "got": [verdict.got.get(outcome, 0) for outcome in Outcome],
         "notes": notes,
     }
     while notes and len(_encoded(fields)) > MAX_PAYLOAD:
@@ -182,7 +184,7 @@ def _text(value: str) -> str:
 
 def _numbers_of(verdict: Verdict) -> list[int]:
     """These are in the places that 0.4.0 reads. It gets no refusals, which it would judge by its own rule."""
-    new, old, rescued = verdict.new, verdict.old, verdict.got.get("rescued", 0)
+    new, old, rescued = verdict.new, verdict.old, verdict.got.get(Outcome.RESCUED, 0)
     return [new.served, 0, new.errors, 0, 0, int(verdict.expects_requests), 0, 0, 0, rescued, old.total, old.errors]
 
 
@@ -197,6 +199,37 @@ def _verdict_in(fields: Any) -> Verdict:  # noqa: ANN401  any JSON value
         new=Sample(served + errors, errors),
         old=Sample(old_total, old_errors),
         expects_requests=expected > 0,
-        got={outcome: int(_number(number)) for outcome, number in zip(OUTCOMES, got, strict=False) if number},
-        notes={kind: _text(notes[kind]) for kind in NOTES if notes.get(kind)},
+        got={outcome: int(_number(number)) for outcome, number in zip(Outcome, got, strict=False) if number},
+        notes=_notes_in(notes),
+    )
+
+
+def _texts_of(notes: Notes) -> dict[str, str]:
+    """These are by importance, since the last ones are left out of a response that is too long."""
+    worse = notes.worse or Worse("")
+    texts = {
+        "worse": worse.reason,
+        "remedy": worse.remedy,
+        "doubt": notes.doubt,
+        "unsettled": notes.unsettled,
+        "stalled": notes.stalled,
+        "closed": notes.closed,
+        "slower": notes.slower,
+        **{outcome.value: notes.examples.get(outcome, "") for outcome in Outcome},
+    }
+    return {key: text[:MAX_TEXT] for key, text in texts.items() if text}
+
+
+def _notes_in(texts: Mapping[str, str]) -> Notes:
+    def text(key: str) -> str:
+        return _text(texts.get(key) or "")
+
+    return Notes(
+        worse=Worse(text("worse"), text("remedy")) if text("worse") else None,
+        doubt=text("doubt"),
+        unsettled=text("unsettled"),
+        stalled=text("stalled"),
+        closed=text("closed"),
+        slower=text("slower"),
+        examples={outcome: text(outcome) for outcome in Outcome if text(outcome)},
     )

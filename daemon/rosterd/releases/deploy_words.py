@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from shlex import quote
 from typing import Final
 
+from rosterd.releases.findings import Outcome
 from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
 from rosterd.releases.routes import is_served
-from rosterd.releases.verdict import OUTCOMES, Verdict
+from rosterd.releases.verdict import Verdict
 
 _WORSE: Final = "worse than the old version"
 _KEEP: Final = "to keep such a release, give"
@@ -45,12 +46,12 @@ def watching(verdict: Verdict, limit_s: float | None) -> str:
 
 
 def worse(verdict: Verdict) -> str:
-    remedy = verdict.notes.get("remedy", "--watch 0")
+    remedy = (verdict.notes.worse and verdict.notes.worse.remedy) or "--watch 0"
     return f"{_WORSE}: {verdict.why_worse or verdict}\n{visitors_got(verdict)}\n{_KEEP} {remedy}"
 
 
 def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
-    if doubt := verdict.doubt or verdict.notes.get("unsettled"):
+    if doubt := verdict.doubt or verdict.notes.unsettled:
         yield f"not verified: too few requests to tell whether it is worse: {doubt}"
     elif pages or verdict.new.served:
         requests = sum(verdict.got.values())
@@ -60,16 +61,16 @@ def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
         yield "not verified: too little traffic, and no page to rehearse: add --try PATH, or the label rosterd.try"
     if any(verdict.got.values()):
         yield visitors_got(verdict)
-    if closed := verdict.notes.get("closed"):
+    if closed := verdict.notes.closed:
         yield f"warning: the new version refuses {closed}"
-    if slower := verdict.notes.get("slower"):
+    if slower := verdict.notes.slower:
         yield f"warning: the new version is several times slower at {slower}"
 
 
 def visitors_got(verdict: Verdict) -> str:
     parts = []
-    for outcome in OUTCOMES:
-        number, example = verdict.got.get(outcome, 0), verdict.notes.get(outcome)
-        words = f"{number} {'rescued by the old version' if outcome == 'rescued' else outcome}"
+    for outcome in Outcome:
+        number, example = verdict.got.get(outcome, 0), verdict.notes.examples.get(outcome)
+        words = f"{number} {'rescued by the old version' if outcome is Outcome.RESCUED else outcome}"
         parts.append(f"{words} ({example})" if number and example else words)
     return f"requests: {', '.join(parts)}"

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
+from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
 from rosterd.releases.counters import NOTHING, Sample, increases, total
+from rosterd.releases.findings import Outcome
 from rosterd.releases.routes import Answered, Retried, Route, Sent, event_in, is_error, is_served
 
 MAX_ROUTES: Final = 1000
@@ -134,6 +136,9 @@ class Record:
         """A crawler finds pages that were always broken, so one error on an unknown route is no evidence."""
         return self.old.is_broken or (not self.old.total and self.new.total == 1)
 
+    def await_responses(self, number: int, now: float) -> None:
+        self.waiting += [now] * min(number, MAX_WAITING - len(self.waiting))
+
     def miss(self, status: int, number: int, now: float) -> None:
         if is_error(status) != is_error(self.status):
             self.misses = 0
@@ -154,9 +159,9 @@ class Evidence:
     routes: dict[Route, Record] = field(default_factory=dict)
     errors: int = 0
     """Those of the new version that the old one does not share."""
-    got: Counter[str] = field(default_factory=Counter)
+    got: Counter[Outcome] = field(default_factory=Counter)
     """What visitors have got since the switch: served, rescued, refused or failed."""
-    examples: dict[str, Route] = field(default_factory=dict)
+    examples: dict[Outcome, Route] = field(default_factory=dict)
     _is_outage: bool = False
 
     def note_old(self, sample: Sample, counts: Mapping[str, int], old: Container[int]) -> None:
@@ -169,26 +174,32 @@ class Evidence:
 
     def note_new(self, sample: Sample, counts: Mapping[str, int], new: Container[int], now: float) -> None:
         """Add one reading: the `sample` of the servers with the ids `new`, and what the keys of the table gained."""
-        self.got.update(served=sample.served, refused=sample.refusals, failed=sample.errors)
+        self.got[Outcome.SERVED] += sample.served
+        self.got[Outcome.REFUSED] += sample.refusals
+        self.got[Outcome.FAILED] += sample.errors
+        if sample.served:
+            self._is_outage = False
+        own_errors = sample.errors
         events = [(event_in(key), number) for key, number in counts.items()]
-        unrepeated_errors = sample.errors
-        self._is_outage = self._is_outage and not sample.served
-        for event, number in sorted(events, key=lambda each: _turn_of(each[0])):
+        for event, number in sorted(events, key=lambda counted: _turn_of(counted[0])):
             match event:
                 case Sent(route):
-                    waiting = self._record(route).waiting
-                    waiting += [now] * min(number, MAX_WAITING - len(waiting))
-                case Retried(server, status) if not server or server in new:
+                    self._record(route).await_responses(number, now)
+                case Retried(status=status) if _has_left(new, event):
+                    # The old version's answer decides what the client has got, and who is at fault.
                     self.got[_counted_as(status)] -= number
-                    unrepeated_errors -= number if status >= 500 else 0
-                case Answered(after=Retried(server, status)) if not server or server in new:
-                    self._note_fallback(event, status, number, now)
+                    own_errors -= _errors_among(number, status)
+                case Answered(after=Retried() as first_attempt) if _has_left(new, first_attempt):
+                    self._note_fallback(event, first_attempt.status, number, now)
                 case Answered(route, server, status, after=None) if server in new:
                     self._note_answer(event, number, now)
-                    unrepeated_errors -= number if status >= 500 and self.routes[route].may_fail_in_both else 0
-                case Answered(route):
+                    if self.routes[route].may_fail_in_both:
+                        own_errors -= _errors_among(number, status)
+                case Answered(route):  # by a server that is not on trial
                     del self._record(route).waiting[:number]
-        self.errors += min(0, unrepeated_errors) if self._is_outage else unrepeated_errors
+        is_correction = own_errors < 0  # the table can lag behind the counters by a reading
+        if is_correction or not self._is_outage:
+            self.errors += own_errors
 
     def forget_waiting(self) -> None:
         """After a reload, their responses are counted by a worker that is no longer read."""
@@ -204,7 +215,7 @@ class Evidence:
             return
         del record.waiting[:number]
         self.got[_counted_as(answer.status)] -= number
-        self._note_got("failed" if is_error(answer.status) else "refused", answer.route, number)
+        self._note_got(Outcome.FAILED if is_error(answer.status) else Outcome.REFUSED, answer.route, number)
         if record.old.is_unlike(answer.status) and not (self._is_outage and is_error(answer.status)):
             record.miss(answer.status, number, now)
 
@@ -212,21 +223,21 @@ class Evidence:
         record = self._record(answer.route)
         del record.waiting[:number]
         if is_served(answer.status):
-            self._note_got("rescued", answer.route, number)
+            self._note_got(Outcome.RESCUED, answer.route, number)
             record.miss(404 if is_served(new_status) else new_status, number, now)  # HTML in the place of a file
-            self.errors += number if new_status >= 500 else 0
+            self.errors += _errors_among(number, new_status)
         elif is_error(answer.status) and is_error(new_status):
-            self._note_got("failed", answer.route, number)
+            self._note_got(Outcome.FAILED, answer.route, number)
             record.misses = max(0, record.misses - number)
             # What both versions share is down, such as the database, and writes fail for it too.
             self._is_outage = self._is_outage or record.old.served + record.new.served > 0
         else:
-            self._note_got("refused", answer.route, number)
+            self._note_got(Outcome.REFUSED, answer.route, number)
         record.old.add(answer, number)
         if new_status >= 500:
-            self.baseline = total((self.baseline, Sample(number, number if answer.status >= 500 else 0)))
+            self.baseline = total((self.baseline, Sample(number, _errors_among(number, answer.status))))
 
-    def _note_got(self, outcome: str, route: Route, number: int) -> None:
+    def _note_got(self, outcome: Outcome, route: Route, number: int) -> None:
         self.got[outcome] += number
         self.examples[outcome] = route
 
@@ -239,17 +250,35 @@ class Evidence:
         return record
 
 
-def _turn_of(event: Sent | Retried | Answered | None) -> int:
-    """The order within one reading is not known. Take the one that is kindest to the new version."""
+class _Turn(IntEnum):
+    """The order within one reading is not known. This one is kindest to the new version."""
+
+    UNDER_WAY = auto()
+    RESCUED = auto()
+    MISSED_BY_BOTH = auto()
+    MISSED = auto()
+    SERVED = auto()
+
+
+def _turn_of(event: Sent | Retried | Answered | None) -> _Turn:
     if not isinstance(event, Answered):
-        return 0
+        return _Turn.UNDER_WAY
     if event.after:
-        return 1 if is_served(event.status) else 2
-    return 4 if event.route.is_served_by(event.status) else 3
+        return _Turn.RESCUED if is_served(event.status) else _Turn.MISSED_BY_BOTH
+    return _Turn.SERVED if event.route.is_served_by(event.status) else _Turn.MISSED
 
 
-def _counted_as(status: int) -> str:
+def _has_left(new: Container[int], attempt: Retried) -> bool:
+    """Return whether a request falls back from the new version. One that has reached no server does."""
+    return not attempt.server or attempt.server in new
+
+
+def _errors_among(number: int, status: int) -> int:
+    return number if _counted_as(status) is Outcome.FAILED else 0
+
+
+def _counted_as(status: int) -> Outcome:
     """Return what the counters of a server have taken a response for."""
     if status >= 500:
-        return "failed"
-    return "refused" if status >= 400 else "served"
+        return Outcome.FAILED
+    return Outcome.REFUSED if status >= 400 else Outcome.SERVED

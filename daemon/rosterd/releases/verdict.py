@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import reduce
 from heapq import nlargest
 from math import exp, log
 from shlex import quote
@@ -25,6 +26,7 @@ from rosterd.releases.error_rates import (
     refuses_most,
 )
 from rosterd.releases.evidence import OWN_MISTAKES, Answers, Evidence, Record
+from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.routes import WEBSOCKET, Route, is_error, is_hashed_file, status_in_words
 from rosterd.releases.switch import Switch
 
@@ -41,25 +43,20 @@ QUIET_WATCH_S: Final = 60.0
 MAX_WATCH_S: Final = 180.0
 FEW: Final = 15
 
-OUTCOMES: Final = ("served", "rescued", "refused", "failed", "unanswered")
-NOTES: Final = ("worse", "remedy", "doubt", "unsettled", "stalled", "closed", "slower", *OUTCOMES)
-"""By importance. A doubt is `unsettled` once it is too old to wait for. `stalled` is a path that gets no response. The
-note of an outcome is an example."""
-
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
     """What the evidence says so far. Those of several services and balancers add up.
 
-    `got` counts the `OUTCOMES` for visitors. `new` and `old` are the requests that the test of error rates compares;
+    `got` counts what the clients have got. `new` and `old` are the requests that the test of error rates compares;
     the refusals in `new` are those of what the old version served.
     """
 
     new: Sample = NOTHING
     old: Sample = NOTHING
     expects_requests: bool = False
-    got: Mapping[str, int] = field(default_factory=dict)
-    notes: Mapping[str, str] = field(default_factory=dict)
+    got: Mapping[Outcome, int] = field(default_factory=dict)
+    notes: Notes = field(default_factory=Notes)
 
     @classmethod
     def sum_of(cls, verdicts: Iterable[Verdict]) -> Verdict:
@@ -68,8 +65,8 @@ class Verdict:
             new=total(each.new for each in parts),
             old=total(each.old for each in parts),
             expects_requests=any(each.expects_requests for each in parts),
-            got={outcome: sum(each.got.get(outcome, 0) for each in parts) for outcome in OUTCOMES},
-            notes={kind: note for each in parts for kind, note in each.notes.items()},
+            got={outcome: sum(each.got.get(outcome, 0) for each in parts) for outcome in Outcome},
+            notes=_first_of_each_kind(part.notes for part in parts),
         )
 
     def __str__(self) -> str:
@@ -78,14 +75,16 @@ class Verdict:
 
     @property
     def why_worse(self) -> str:
+        if self.notes.worse:
+            return self.notes.worse.reason
         fails_more = self.new.errors >= SEVERAL and log_odds(self.new, self.old, MOSTLY_GOOD) >= log(ODDS)
-        return self.notes.get("worse", str(self) if fails_more else "")
+        return str(self) if fails_more else ""
 
     @property
     def doubt(self) -> str:
         """What more requests would settle."""
         may_fail_more = log_odds(self.new, self.old, MOSTLY_GOOD) >= log(SUSPECT_ODDS)
-        return self.notes.get("doubt", str(self) if may_fail_more else "")
+        return self.notes.doubt or (str(self) if may_fail_more else "")
 
     def watch_length_s(self, limit_s: float | None) -> float:
         """`limit_s` is None for the default."""
@@ -98,32 +97,70 @@ class Verdict:
 
 
 def judge(evidence: Evidence, switch: Switch, now: float) -> Verdict:
-    routes = evidence.routes
-    missed = {route: each for route, each in routes.items() if each.misses}
-    closed = {route: each for route, each in missed.items() if _is_closed(route, each)}
-    unwanted = {route: each for route, each in missed.items() if not switch.allows(route.path, each.status)}
-    unanswered = {route: late for route, each in routes.items() if each.waiting and (late := _late(each, now))}
-    findings = (
-        *_failing(unwanted),
-        *_refused_writes({route: each for route, each in unwanted.items() if route in closed}),
-        *_gone([route for route in unwanted if route in closed], routes),
-        *_hanging({} if switch.is_rollback else unanswered, routes, switch),
-        *_refused_without_routes(evidence, switch, now),
-        *_doubts(evidence, switch, now),
-        *_slower(routes),
-        ("closed", ", ".join(f"{route} ({closed[route].status})" for route in sorted(closed)[:SEVERAL])),
-        *(("unanswered", str(route)) for route in unanswered),
-        *((outcome, str(route)) for outcome, route in evidence.examples.items()),
-    )
-    got = {**+evidence.got, "unanswered": sum(unanswered.values())}
-    errors, refusals = max(0, evidence.errors), sum(each.misses for each in closed.values())
+    troubles = _troubles_in(evidence, switch, now)
+    got = {**+evidence.got, Outcome.UNANSWERED: sum(troubles.unanswered.values())}
+    errors = max(0, evidence.errors)
+    refusals = sum(record.misses for record in troubles.closed.values())
     return Verdict(
-        new=Sample(got.get("served", 0) + errors + refusals, errors, refusals),
+        new=Sample(got.get(Outcome.SERVED, 0) + errors + refusals, errors, refusals),
         old=_without_broken_routes(evidence),
         expects_requests=evidence.usual.served_per_s * QUIET_WATCH_S >= 1,
         got=got,
-        notes={kind: note for kind, note in reversed(findings) if note},
+        notes=_first_of_each_kind(_findings(evidence, troubles, switch, now)),
     )
+
+
+@dataclass(frozen=True, slots=True)
+class _Troubles:
+    """The routes that the new version does not serve as the old one did."""
+
+    closed: Mapping[Route, Record]
+    """It has only ever refused these, perhaps on purpose."""
+    unwanted: Mapping[Route, Record]
+    """It fails or refuses these, and the user has not allowed that."""
+    unanswered: Mapping[Route, int]
+
+
+def _troubles_in(evidence: Evidence, switch: Switch, now: float) -> _Troubles:
+    closed, unwanted, unanswered = {}, {}, {}
+    for route, record in evidence.routes.items():
+        if record.misses and _is_closed(route, record):
+            closed[route] = record
+        if record.misses and not switch.allows(route.path, record.status):
+            unwanted[route] = record
+        if record.waiting and (late := _late(record, now)):
+            unanswered[route] = late
+    return _Troubles(closed, unwanted, unanswered)
+
+
+def _findings(evidence: Evidence, troubles: _Troubles, switch: Switch, now: float) -> Iterator[Notes]:
+    """Apply the rules, the most telling one first."""
+    wrongly_closed = {route: record for route, record in troubles.unwanted.items() if route in troubles.closed}
+    yield from _failing(troubles.unwanted)
+    yield from _refused_writes(wrongly_closed)
+    yield from _gone(wrongly_closed, evidence.routes)
+    if not switch.is_rollback:
+        yield from _hanging(troubles.unanswered, evidence.routes, switch)
+    yield from _refused_without_routes(evidence, switch, now)
+    yield from _doubts(evidence, switch, now)
+    yield from _slower(evidence.routes)
+    yield _examples(evidence, troubles)
+
+
+def _examples(evidence: Evidence, troubles: _Troubles) -> Notes:
+    examples = {outcome: str(route) for outcome, route in evidence.examples.items()}
+    if troubles.unanswered:
+        examples[Outcome.UNANSWERED] = str(next(iter(troubles.unanswered)))
+    closed = (f"{route} ({troubles.closed[route].status})" for route in sorted(troubles.closed)[:SEVERAL])
+    return Notes(closed=", ".join(closed), examples=examples)
+
+
+def _first_of_each_kind(findings: Iterable[Notes]) -> Notes:
+    return reduce(Notes.completed_by, findings, Notes())
+
+
+def _doubt(text: str, *, is_worth_waiting: bool) -> Notes:
+    return Notes(doubt=text) if is_worth_waiting else Notes(unsettled=text)
 
 
 def _several(record: Record) -> int:
@@ -151,15 +188,13 @@ def _described(route: Route, record: Record) -> str:
     return f"{route} got {status_in_words(record.status)}"
 
 
-def _failing(missed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+def _failing(missed: Mapping[Route, Record]) -> Iterator[Notes]:
     for route, record in missed.items():
         if is_error(record.status) and record.misses >= _several(record) and record.old.served > 1:
-            yield "worse", f"{_described(route, record)}, {record.misses} times running"
+            yield Notes(worse=Worse(f"{_described(route, record)}, {record.misses} times running"))
 
 
-def _hanging(
-    unanswered: Mapping[Route, int], routes: Mapping[Route, Record], switch: Switch
-) -> Iterator[tuple[str, str]]:
+def _hanging(unanswered: Mapping[Route, int], routes: Mapping[Route, Record], switch: Switch) -> Iterator[Notes]:
     for route, number in unanswered.items():
         record = routes[route]
         if number < _several(record):
@@ -167,23 +202,23 @@ def _hanging(
         # It may be a long poll, of which the few answers so far have come quickly. Only the old version can tell.
         can_rehearse = switch.falls_back and route.is_read and "*" not in route.path
         if record.old.served >= (FEW if can_rehearse else SEVERAL):
-            yield "worse", f"{route} got no response in {HANG_S:g} s, {number} times running"
+            yield Notes(worse=Worse(f"{route} got no response in {HANG_S:g} s, {number} times running"))
         elif can_rehearse:
-            yield "stalled", route.path
+            yield Notes(stalled=route.path)
 
 
-def _refused_writes(closed: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+def _refused_writes(closed: Mapping[Route, Record]) -> Iterator[Notes]:
     """The routes count together, since a quiet site has few writes on each."""
     writes = {route: each for route, each in closed.items() if not route.is_read and each.old.served > 1}
     weight = sum(each.misses / 2 if each.status in OWN_MISTAKES else each.misses for each in writes.values())
     if weight >= MIN_REFUSALS:
         route, record = max(writes.items(), key=lambda each: each[1].misses)
         accepted = f"the old version accepted {record.old.served} of {record.old.total}"
-        yield "worse", f"{_described(route, record)} every time, and {accepted}"
-        yield "remedy", f"--closes {quote(route.path)}"
+        reason = f"{_described(route, record)} every time, and {accepted}"
+        yield Notes(worse=Worse(reason, remedy=f"--closes {quote(route.path)}"))
 
 
-def _gone(closed: Iterable[Route], routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+def _gone(closed: Iterable[Route], routes: Mapping[Route, Record]) -> Iterator[Notes]:
     """The site is the old version's main pages, and those that visitors have asked for since."""
     gone = [route for route in closed if route.is_page and routes[route].old.served > 1]
     if len(gone) < SEVERAL:
@@ -194,47 +229,46 @@ def _gone(closed: Iterable[Route], routes: Mapping[Route, Record]) -> Iterator[t
     )
     site = {*gone, *main, *(each for each in pages if routes[each].new.served)}
     if len(gone) >= MOST * len(site) and sum(routes[each].misses for each in gone) >= MIN_REFUSALS:
-        yield "worse", f"{len(gone)} of {len(site)} pages are gone: {_described(gone[0], routes[gone[0]])}"
-        yield "remedy", "--closes /"
+        reason = f"{len(gone)} of {len(site)} pages are gone: {_described(gone[0], routes[gone[0]])}"
+        yield Notes(worse=Worse(reason, remedy="--closes /"))
 
 
-def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[str, str]]:
+def _doubts(evidence: Evidence, switch: Switch, now: float) -> Iterator[Notes]:
     """A route that the new version has never served is worth waiting for. Among many requests, one miss is chance."""
-    least = 1 if evidence.got["served"] < ENOUGH else 2
+    least = 1 if evidence.got[Outcome.SERVED] < ENOUGH else 2
     for route, record in evidence.routes.items():
         if record.new.served:
             continue
         may_be_worse = is_error(record.status) or not route.is_read
         if record.misses >= least and may_be_worse and not switch.allows(route.path, record.status):
-            yield "doubt" if now < record.missed_at + QUIET_WATCH_S else "unsettled", _described(route, record)
+            yield _doubt(_described(route, record), is_worth_waiting=now < record.missed_at + QUIET_WATCH_S)
         is_users_write = (route.has_credentials or route.method == WEBSOCKET) and record.new.refused >= MIN_REFUSALS
         if is_users_write and not record.old.total and not switch.allows(route.path, 403):
-            yield "unsettled", f"{route} was refused every time, and the old version got no such request"
+            yield Notes(unsettled=f"{route} was refused every time, and the old version got no such request")
         is_waiting = len(record.waiting) >= least and now > record.waiting[0] + 1
         if is_waiting and _hang_limit_s(record.old) < QUIET_WATCH_S and not switch.is_rollback:
-            yield "doubt" if now < record.waiting[-1] + QUIET_WATCH_S else "unsettled", f"{route} got no response"
+            yield _doubt(f"{route} got no response", is_worth_waiting=now < record.waiting[-1] + QUIET_WATCH_S)
 
 
-def _refused_without_routes(evidence: Evidence, switch: Switch, now: float) -> Iterator[tuple[str, str]]:
+def _refused_without_routes(evidence: Evidence, switch: Switch, now: float) -> Iterator[Notes]:
     """If HAProxy counts no routes, refusals count only in the place of visits that were due. A bot's come on top."""
     if evidence.routes or evidence.switched_at is None or switch.is_rollback or switch.closes:
         return
-    seconds, served, refused = now - evidence.switched_at, evidence.got["served"], evidence.got["refused"]
+    seconds, served, refused = now - evidence.switched_at, evidence.got[Outcome.SERVED], evidence.got[Outcome.REFUSED]
     missing = round(seconds * evidence.usual.served_per_s) - served
     finding = f"{refused} of {refused + served} requests were refused"
     if refuses_most(min(refused, missing), served) and seconds * evidence.usual.visits_per_s >= FEW:
-        yield "worse", finding
-        yield "remedy", "--closes /"
+        yield Notes(worse=Worse(finding, remedy="--closes /"))
     elif refused and not served:
-        yield "doubt" if missing else "unsettled", finding
+        yield _doubt(finding, is_worth_waiting=missing != 0)
 
 
-def _slower(routes: Mapping[Route, Record]) -> Iterator[tuple[str, str]]:
+def _slower(routes: Mapping[Route, Record]) -> Iterator[Notes]:
     for route, record in routes.items():
         if min(record.old.served, record.new.served) >= SEVERAL:
             factor = _typical_s(record.new) / _typical_s(record.old)
             if factor >= SLOWER_FACTOR:
-                yield "slower", str(route)
+                yield Notes(slower=str(route))
 
 
 def _typical_s(answers: Answers) -> float:

@@ -13,11 +13,12 @@ from rosterd.releases import deploy_query
 from rosterd.releases.counters import Sample
 from rosterd.releases.deploy import DONE, FAILED, LOOK, REFUSED, SETTLE_S, Facts, Options, Step, advance, begin
 from rosterd.releases.deploy_state import OF_PROJECT
+from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.script import commands_of, engines_in, messages_of
 from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_superseded
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
-from rosterd.releases.verdict import NOTES, OUTCOMES, Verdict
+from rosterd.releases.verdict import Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd_node.deploy_protocol import Container, Engines
 from tests.support.seeds import seeds
@@ -342,7 +343,7 @@ def test_largest_switch_fits_into_a_query():
     assert deploy_query.switch_in(deploy_query.payload_of(switch)) == switch
     for answer in (
         Conflict(switch, 1.5),
-        Standing(Phase.KEPT, no_fallback="x" * 200, verdict=Verdict(Sample(9, 3), notes={"worse": "y" * 200})),
+        Standing(Phase.KEPT, no_fallback="x" * 200, verdict=Verdict(Sample(9, 3), notes=Notes(Worse("y" * 200)))),
     ):
         assert len(deploy_query.answer_of(answer)) <= MAX_PAYLOAD
         assert deploy_query.answer_in(deploy_query.answer_of(answer)) == answer
@@ -375,10 +376,29 @@ def test_stopped_container_is_read_from_client_29():
 
 def test_longest_verdict_keeps_its_reason_within_a_response():
     many = Sample(10**9, 10**9)
-    verdict = Verdict(many, many, got=dict.fromkeys(OUTCOMES, 10**9), notes=dict.fromkeys(NOTES, "y" * 300))
+    long = "y" * 300
+    notes = Notes(Worse(long, long), long, long, long, long, long, dict.fromkeys(Outcome, long))
+    verdict = Verdict(many, many, got=dict.fromkeys(Outcome, 10**9), notes=notes)
     answer = deploy_query.answer_of(Standing(Phase.UNDONE, no_fallback="x" * 300, verdict=verdict))
     assert len(answer) <= MAX_PAYLOAD
     assert deploy_query.answer_in(answer).verdict.why_worse.startswith("y")
+
+
+def test_findings_have_the_format_of_0_5_0():
+    payload = (
+        b'{"phase":3,"settled":true,"up":[1,1],"slow_start_s":0,"no_fallback":"","evidence":[1,0,9,0,0,0,0,0,0,2,500,0],'
+        b'"example":"","got":[1,2,3,4,5],"notes":{"worse":"a","remedy":"b","doubt":"c","unsettled":"d","stalled":"e",'
+        b'"closed":"f","slower":"g","rescued":"h"}}'
+    )
+    standing = deploy_query.answer_in(payload)
+    assert standing.verdict.notes == Notes(Worse("a", "b"), "c", "d", "e", "f", "g", {Outcome.RESCUED: "h"})
+    assert standing.verdict.got == {"served": 1, "rescued": 2, "refused": 3, "failed": 4, "unanswered": 5}
+    assert deploy_query.answer_of(standing) == payload
+
+
+def test_remedy_stays_with_its_reason():
+    findings = Worse("it fails"), Worse("it refuses", "--closes /")
+    assert Verdict.sum_of(Verdict(notes=Notes(worse)) for worse in findings).notes.worse == findings[0]
 
 
 def test_balancer_of_0_4_0_is_understood():

@@ -82,13 +82,13 @@ def test_decision_or_accident_undoes_nothing(clients, statuses, options):
 def test_closed_page_is_kept_and_named():
     is_undone, _, verdict = watch([poller("GET /export", 1)], version({"GET /export": 403}))
     assert (is_undone, verdict.doubt, verdict.got["refused"]) == (False, "", 25)
-    assert "/export" in verdict.notes["closed"]
+    assert "/export" in verdict.notes.closed
 
 
 def test_writes_that_nothing_can_be_compared_with_leave_a_doubt():
     is_undone, _, verdict = watch([shoppers(2)], version({"POST": 403}), history_s=0)
     assert not is_undone
-    assert "/order" in verdict.notes["unsettled"]
+    assert "/order" in verdict.notes.unsettled
 
 
 def test_version_that_fails_a_tenth_is_undone_if_there_is_some_traffic():
@@ -124,7 +124,7 @@ def test_slower_version_is_named(pace, is_slower):
     evidence = Evidence()
     evidence.note_old(Sample(9, 0), {"answered/2/200/3/0/0/GET::00:/": 9}, {2})
     evidence.note_new(Sample(9, 0), {f"answered/1/200/{pace}/0/0/GET::00:/": 9}, {1}, 0)
-    assert ("slower" in judge(evidence, Switch("", "", "", ""), 0).notes) is is_slower
+    assert bool(judge(evidence, Switch("", "", "", ""), 0).notes.slower) is is_slower
 
 
 @pytest.mark.parametrize(("pace", "is_worse"), [(3, True), (9, False)])

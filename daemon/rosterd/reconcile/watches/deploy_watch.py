@@ -18,6 +18,7 @@ from rosterd.proxy.config_text.steering_lines import why_no_fallback
 from rosterd.releases.containers import names_in
 from rosterd.releases.counters import NOTHING, Counters, Reading, Tally, increases, total
 from rosterd.releases.evidence import Evidence, Usual, baseline_of
+from rosterd.releases.findings import Notes
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import LEASE_S, Standing
 from rosterd.releases.switch import (
@@ -47,7 +48,7 @@ from rosterd_node.sites import tags_in
 JUDGE_FOR_S: Final = 600.0
 """After `rosterd-deploy` has died, the old version's error rate is a measure for this long."""
 
-_EVIDENCE_LOST: Final = Verdict(notes={"doubt": "a balancer has started during the watch"})
+_EVIDENCE_LOST: Final = Verdict(notes=Notes(doubt="a balancer has started during the watch"))
 
 
 @dataclass(frozen=True, slots=True)
