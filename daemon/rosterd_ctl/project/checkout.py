@@ -19,9 +19,8 @@ import yaml
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel, run
 from rosterd_ctl.project import compose
-from rosterd_ctl.project.model import Document
+from rosterd_ctl.project.model import EXTENSION, Document
 
-EXTENSION: Final = "x-rosterd"
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
 

@@ -16,6 +16,7 @@ from rosterd_node.registrar.containers import Container
 Document = dict[str, Any]
 """A part of a Compose file, as `docker compose config` prints it."""
 
+EXTENSION: Final = "x-rosterd"
 COMPLETED: Final = "service_completed_successfully"
 
 RELEASE_IMAGES: Final = "rosterd.invalid/release"
@@ -98,6 +99,15 @@ class Service:
     kind: Kind = Kind.WORKER
 
     @property
+    def options(self) -> Document:
+        """How it is released. A change to these alone needs no new container."""
+        return dict(self.definition.get(EXTENSION, {}))
+
+    @property
+    def of_container(self) -> Document:
+        return {key: value for key, value in self.definition.items() if key != EXTENSION}
+
+    @property
     def labels(self) -> dict[str, str]:
         return {**self.image.labels, **self.definition.get("labels", {})}
 
@@ -127,7 +137,7 @@ class Service:
     def version(self) -> object:
         """Equal for the same service from any checkout."""
         mounts = [(each.store, each.target, each.digest) for each in self.mounts]
-        return self.definition, self.image.fingerprint, mounts
+        return self.of_container, self.image.fingerprint, mounts
 
     @property
     def offered_ports(self) -> tuple[int, ...]:

@@ -31,7 +31,7 @@ class Definitions:
             (each.target, each.is_writable, each.options, "" if each.target in anonymous else each.source)
             for each in self.mounts(service, host)
         ]
-        definition = {key: value for key, value in service.definition.items() if key != "depends_on"}
+        definition = {key: value for key, value in service.of_container.items() if key != "depends_on"}
         networks = [self.project.networks[key]["name"] for key in sorted(definition.get("networks", ()))]
         parts = (definition, service.image.fingerprint, mounts, networks, self._extra_hosts(service, host))
         return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
@@ -56,7 +56,7 @@ class Definitions:
         }
 
     def _service(self, service: Service, host: HostState, release: int) -> Document:
-        definition = dict(service.definition)
+        definition = service.of_container
         marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
         definition["labels"] = definition.get("labels", {}) | marks
         definition["image"] = service.image.tag_in(self.project.name)
