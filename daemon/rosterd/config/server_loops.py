@@ -11,7 +11,7 @@ template serves both ways of rendering.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -21,16 +21,17 @@ from typing import Any, Final, NoReturn, cast
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
 
-from rosterd.config.service_loops import Rendering, Reusing, digest_of
+from rosterd.config.service_loops import FILTER_PREFIX, Rendering, Reusing, digest_of, filtered
 from rosterd.config.template import Template
 from rosterd.config.template_analysis import (
     Trees,
+    outer_files,
     outer_files_without_servers,
     outer_loops,
     reads_position,
     statements_in,
 )
-from rosterd.config.template_engine import compiled, place_of, rendered
+from rosterd.config.template_engine import Rewrite, compiled, place_of, rendered
 from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
 from rosterd.model import Server
@@ -162,13 +163,25 @@ def _frame_digest(service: ServiceView) -> str:
     return cast("_Servers", service.servers)._digest  # noqa: SLF001
 
 
-def _each(value: object) -> object:
+@pass_context
+def _each(_: Context, value: object) -> object:
     if not isinstance(value, _Servers):
         return value
     return value._run.loop(value._service) if value else ()  # noqa: SLF001
 
 
-def _wanted(value: Any) -> object:  # noqa: ANN401  whatever a template loops over
+@pass_context
+def _lacks_servers(_: Context, value: object) -> bool:
+    return not (isinstance(value, _Servers) and value)
+
+
+@pass_context
+def _wants_frame(_: Context, _value: None) -> bool:
+    return _OUTPUT.get() is not _Output.LINES
+
+
+@pass_context
+def _wanted(_: Context, value: Any) -> object:  # noqa: ANN401  whatever a template loops over
     """Leave out the services whose sections are not wanted."""
     if _OUTPUT.get() is not _Output.LINES:
         return value
@@ -182,49 +195,66 @@ def _wanted(value: Any) -> object:  # noqa: ANN401  whatever a template loops ov
 class _Separating(Reusing):
     """Compiles each file so that its loops pass through `_each` and `_wanted`."""
 
-    def rewrite(self, template: Template, trees: Trees) -> None:
-        only_for_frame = [trees[name] for name in outer_files_without_servers(trees)]
-        for loop in list(outer_loops(trees)):
-            loop.iter = self.filtered(loop.iter, _wanted)
-        super().rewrite(template, trees)
-        for tree in trees.values():
-            for node in list(tree.find_all(nodes.Filter)):
-                self._memoize(node)
-            for loop in list(statements_in(tree, nodes.For)):
-                if loop.test is None and not reads_position(loop):
-                    self._separate(loop)
-        for tree in only_for_frame:  # a line that this misses is an obstacle, as any missing line
-            is_wanted = self.filtered(nodes.Const(None, lineno=1), lambda _: _OUTPUT.get() is not _Output.LINES)
-            tree.body = self._only_if(is_wanted, tree.body)
+    def __init__(self) -> None:
+        super().__init__()
+        self._last_scans: dict[str, tuple[object, list[object]]] = {}
+        self.add_filters(
+            each=_each, wanted=_wanted, lacks_servers=_lacks_servers, wants_frame=_wants_frame, memoized=self._memoized
+        )
 
-    def _only_if(self, test: nodes.Node, body: list[nodes.Node]) -> list[nodes.Node]:
-        """Directly in a condition, Jinja would report an unknown filter only once it is used. A scope prevents that."""
-        scope = nodes.Scope(body, lineno=test.lineno, environment=self)
-        return [nodes.If(test, [scope], [], [], lineno=test.lineno, environment=self)]
+    def add_rewrites(self, template: Template, trees: Trees, rewrites: Mapping[str, list[Rewrite]]) -> None:
+        for file in outer_files(trees):
+            rewrites[file].append(_skip_unwanted_services)
+        super().add_rewrites(template, trees, rewrites)
+        for file in trees:
+            rewrites[file].extend((_memoize_scans, _separate_loops))
+        for file in outer_files_without_servers(trees):
+            rewrites[file].append(_run_only_for_frame)
 
-    def _separate(self, loop: nodes.For) -> None:
+    @pass_context
+    def _memoized(
+        self, context: Context, value: object, place: str, name: str, /, *args: object, **kwargs: object
+    ) -> object:
+        if _OUTPUT.get() is _Output.WHOLE or type(value) not in (list, tuple):
+            return self.call_filter(name, value, args, kwargs, context)
+        scanned, result = self._last_scans.get(place, (None, []))
+        if value is not scanned:
+            result = list(self.call_filter(name, value, args, kwargs, context))
+            self._last_scans[place] = value, result
+        return result
+
+
+def _skip_unwanted_services(_file: str, root: nodes.Template) -> None:
+    for loop in outer_loops(root):
+        loop.iter = filtered(loop.iter, "wanted")
+
+
+def _memoize_scans(file: str, root: nodes.Template) -> None:
+    """Let a filter such as `services | selectattr("mode", "eq", "http")` keep its result for the same input.
+
+    Filters are pure, and no list is ever modified. Among a thousand services each would cost a change 4 ms.
+    """
+    for number, node in enumerate(list(root.find_all(nodes.Filter))):
+        arguments = (*node.args, *(keyword.value for keyword in node.kwargs), node.dyn_args, node.dyn_kwargs)
+        if node.name in _SCANS and all(isinstance(argument, nodes.Const | None) for argument in arguments):
+            node.args = [nodes.Const(f"{file} {number}"), nodes.Const(node.name), *node.args]
+            node.name = f"{FILTER_PREFIX}memoized"
+
+
+def _separate_loops(_file: str, root: nodes.Template) -> None:
+    for loop in list(statements_in(root, nodes.For)):
+        if loop.test is not None or reads_position(loop):
+            continue
         if loop.else_:  # in the frame, the loop has no iteration although there are servers
-            lacks_servers = self.filtered(loop.iter, lambda value: not (isinstance(value, _Servers) and value))
-            loop.else_ = self._only_if(lacks_servers, loop.else_)
-        loop.iter = self.filtered(loop.iter, _each)
+            loop.else_ = _only_if(filtered(loop.iter, "lacks_servers"), loop.else_)
+        loop.iter = filtered(loop.iter, "each")
 
-    def _memoize(self, node: nodes.Filter) -> None:
-        """Let a filter such as `services | selectattr("mode", "eq", "http")` keep its result for the same input.
 
-        Filters are pure, and no list is ever modified. Among a thousand services each would cost a change 4 ms.
-        """
-        name, arguments = node.name, (*node.args, *(each.value for each in node.kwargs), node.dyn_args, node.dyn_kwargs)
-        if name not in _SCANS or not all(each is None or isinstance(each, nodes.Const) for each in arguments):
-            return
-        last: list[object] = [None, None]
+def _run_only_for_frame(_file: str, root: nodes.Template) -> None:
+    """A server line that this misses is an obstacle, as any missing line."""
+    root.body = _only_if(filtered(nodes.Const(None, lineno=1), "wants_frame"), root.body)
 
-        @pass_context
-        def memoized(context: Context, value: object, *args: object, **kwargs: object) -> object:
-            if _OUTPUT.get() is _Output.WHOLE or type(value) not in (list, tuple):
-                return self.call_filter(name, value, args, kwargs, context)
-            if value is not last[0]:
-                last[:] = value, list(self.call_filter(name, value, args, kwargs, context))
-            return last[1]
 
-        node.name = f"rosterd_memoized_{len(self.filters)}"
-        self.filters[node.name] = memoized
+def _only_if(test: nodes.Node, body: list[nodes.Node]) -> list[nodes.Node]:
+    """Directly in a condition, Jinja would report an unknown filter only once it is used. A scope prevents that."""
+    return [nodes.If(test, [nodes.Scope(body, lineno=test.lineno)], [], [], lineno=test.lineno)]

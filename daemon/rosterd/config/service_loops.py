@@ -10,17 +10,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import fields
-from functools import partial
 from hashlib import blake2b
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from jinja2 import nodes, pass_context
+from jinja2.runtime import Context
 
 from rosterd.config.template import Template
-from rosterd.config.template_analysis import Dependencies, Trees, outer_loops, state_in
-from rosterd.config.template_engine import Sandbox, compiled, generated
+from rosterd.config.template_analysis import Dependencies, Trees, outer_files, outer_loops
+from rosterd.config.template_engine import Rewrite, Sandbox, compiled, generated
 from rosterd.config.template_types import UNPACKED, ServiceView, Variables, packed, pickled
 from rosterd.model.memo import once_for_each
+
+FILTER_PREFIX: Final = "rosterd:"
 
 _VARIABLES: Final = frozenset(each.name for each in fields(Variables))
 _OF_ALL_SERVICES: Final = frozenset({"services", "routes", "structure"})
@@ -99,28 +101,49 @@ class Reusing(Sandbox):
     state = ""
     """The first place at which the template keeps state. Such a template is compiled as it is."""
 
-    def prepare(self, template: Template, trees: Trees) -> None:
+    def __init__(self) -> None:
+        super().__init__()
+        self._cached_loops: dict[tuple[str, int], tuple[str, list[str]]] = {}
+        """By file and number, a loop's name among those of all templates, and the variables that it reads."""
+        self.add_filters(uncached=self._uncached)
+
+    def add_filters(self, **filters: Callable[..., object]) -> None:
+        """Each needs `pass_context`, or Jinja would call it at compile time for a constant."""
+        for name, function in filters.items():
+            self.filters[FILTER_PREFIX + name] = function
+
+    def prepare(self, template: Template, trees: Trees) -> dict[str, list[Rewrite]]:
+        rewrites = super().prepare(template, trees)
         labels = {part.name: part.label for part in template.parts}
-        places = (f"{labels.get(name, template.label)}:{each}" for name in trees for each in state_in(trees[name]))
+        places = (f"{labels.get(name, template.label)}:{tree.state}" for name, tree in trees.items() if tree.state)
         self.state = next(places, "")
         if not self.state:
-            self.rewrite(template, trees)
+            self.add_rewrites(template, trees, rewrites)
+        return rewrites
 
-    def rewrite(self, template: Template, trees: Trees) -> None:
+    def add_rewrites(self, template: Template, trees: Trees, rewrites: Mapping[str, list[Rewrite]]) -> None:
         sources = (template.source, [(part.name, part.source) for part in template.parts])
         dependencies, digest = Dependencies(trees), _digest(ascii(sources).encode())
-        for number, loop in enumerate(list(outer_loops(trees))):
-            reads = dependencies.of_iteration(loop) & _VARIABLES
-            if reads.isdisjoint(_OF_ALL_SERVICES):
-                loop.iter = self.filtered(loop.iter, partial(_uncached, f"{digest} {number}", sorted(reads)))
+        for file in outer_files(trees):
+            rewrites[file].append(_reuse_iterations)
+            for number, loop in enumerate(outer_loops(trees[file].root)):
+                reads = dependencies.of_iteration(loop) & _VARIABLES
+                if reads.isdisjoint(_OF_ALL_SERVICES):
+                    self._cached_loops[file, number] = f"{digest} {file} {number}", sorted(reads)
 
-    def filtered(self, value: nodes.Node, function: Callable[[Any], object]) -> nodes.Filter:
-        """Return an expression for what a function makes of a value."""
-        name = f"rosterd_{len(self.filters)}"
-        # Without the context, Jinja would call it at compile time for a constant.
-        self.filters[name] = pass_context(lambda _, found: function(found))
-        return nodes.Filter(value, name, [], [], None, None, lineno=value.lineno, environment=self)
+    @pass_context
+    def _uncached(self, _: Context, items: Iterable[object], file: str, number: int) -> Iterable[object]:
+        if (file, number) not in self._cached_loops:
+            return items
+        return _RENDERING.get().uncached(items, *self._cached_loops[file, number])
 
 
-def _uncached(loop: str, reads: Iterable[str], items: Iterable[object]) -> Iterable[object]:
-    return _RENDERING.get().uncached(items, loop, reads)
+def _reuse_iterations(file: str, root: nodes.Template) -> None:
+    for number, loop in enumerate(outer_loops(root)):
+        loop.iter = filtered(loop.iter, "uncached", file, number)
+
+
+def filtered(value: nodes.Node, name: str, *constants: object) -> nodes.Filter:
+    """Return an expression for what a filter of `Reusing.add_filters` makes of a value."""
+    arguments = [nodes.Const(constant, lineno=value.lineno) for constant in constants]
+    return nodes.Filter(value, FILTER_PREFIX + name, arguments, [], None, None, lineno=value.lineno)

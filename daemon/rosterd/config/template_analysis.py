@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
 from typing import Final, TypeAlias, TypeVar
 
 from jinja2 import nodes
-
-Trees: TypeAlias = Mapping[str, nodes.Template]
-"""The files of a template by the names that include them."""
 
 _STATEFUL: Final = frozenset({"namespace", "cycler", "joiner"})
 _MUTATORS: Final = frozenset(
@@ -27,6 +25,50 @@ _LAZY: Final = frozenset(
 REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
 
 _Statement = TypeVar("_Statement", bound=nodes.Stmt)
+
+
+class Tree:
+    """The syntax tree of one file, and what it shows without the others. Templates share it, so it never changes."""
+
+    def __init__(self, root: nodes.Template) -> None:
+        self.root = root
+
+    @cached_property
+    def references(self) -> list[nodes.Stmt]:
+        return list(statements_in(self.root, *REFERENCES))
+
+    @cached_property
+    def blocks(self) -> list[nodes.Block]:
+        return list(statements_in(self.root, nodes.Block))
+
+    @cached_property
+    def state(self) -> str:
+        """The first place of `state_in`; empty without one."""
+        return next(state_in(self.root), "")
+
+    @cached_property
+    def reads_servers(self) -> bool:
+        return any(node.attr == "servers" for node in self.root.find_all(nodes.Getattr))
+
+    @cached_property
+    def mentioned(self) -> tuple[str, ...]:
+        return tuple(_mentioned([self.root]))
+
+    @cached_property
+    def definitions(self) -> list[tuple[str, tuple[str, ...]]]:
+        """Each macro, block and top-level variable, with the names that it is made from."""
+        found = []
+        for block in self.blocks:
+            found.append((f"block {block.name}", tuple(_mentioned([block]))))
+            found.append(("self", (f"block {block.name}",)))
+        for node, conditions in _top_level(self.root):
+            for target, sources in _bindings(node):
+                found.append((target, tuple(sources | _mentioned(conditions))))
+        return found
+
+
+Trees: TypeAlias = Mapping[str, Tree]
+"""The files of a template by the names that include them."""
 
 
 def statements_in(node: nodes.Node, *kinds: type[_Statement]) -> Iterator[_Statement]:
@@ -69,16 +111,29 @@ def reads_position(loop: nodes.For) -> bool:
     return loop.recursive or any(map(reads, loop.body))
 
 
-def outer_loops(trees: Trees) -> Iterator[nodes.For]:
-    """Yield the loops that run at most once, write straight to the output, and can skip an item unnoticed."""
-    for node, is_silent in _outer_statements(trees):
-        if isinstance(node, nodes.For) and not (is_silent or node.else_ or reads_position(node)):
-            yield node
+def outer_files(trees: Trees) -> Iterator[str]:
+    """Yield the files that run at most once, and not within a loop, macro, block or capture."""
+    named = _times_named(trees)
+    pending = [name for name in trees if not named[name]]
+    while pending:
+        yield (file := pending.pop())
+        for node, _ in _top_level(trees[file].root):
+            if isinstance(node, nodes.Extends | nodes.Include):
+                pending += (name for name in _files(node) if named[name] == 1 and name in trees)
+
+
+def outer_loops(root: nodes.Template) -> list[nodes.For]:
+    """Return the loops of an outer file that run once, write straight to the output, and can skip items unnoticed."""
+    statements = [node for node, _ in _top_level(root)]
+    if any(isinstance(node, nodes.Extends) for node in statements):  # the file's output is dropped
+        return []
+    return [node for node in statements if isinstance(node, nodes.For) and not (node.else_ or reads_position(node))]
 
 
 def outer_files_without_servers(trees: Trees) -> Iterator[str]:
     """Yield the files that are included once, straight to the output, and that show no sign of a server line."""
-    outer = {name for node, _ in _outer_statements(trees) if isinstance(node, nodes.Include) for name in _files(node)}
+    statements = (node for file in outer_files(trees) for node, _ in _top_level(trees[file].root))
+    outer = {name for node in statements if isinstance(node, nodes.Include) for name in _files(node)}
     named = _times_named(trees)
     return (name for name in sorted(outer & trees.keys()) if named[name] == 1 and not _has_servers(name, trees))
 
@@ -87,30 +142,18 @@ def _has_servers(name: str, trees: Trees, above: tuple[str, ...] = ()) -> bool:
     if name in above or name not in trees:
         return False
     tree = trees[name]
-    inner = (each for node in statements_in(tree, nodes.Include) for each in _files(node))
+    inner = (each for node in tree.references if isinstance(node, nodes.Include) for each in _files(node))
     return (
-        any(each.attr == "servers" for each in tree.find_all(nodes.Getattr))
-        or any(statements_in(tree, nodes.Block, nodes.Extends))
+        tree.reads_servers
+        or bool(tree.blocks)
+        or any(isinstance(node, nodes.Extends) for node in tree.references)
         or any(_has_servers(each, trees, (*above, name)) for each in inner)
     )
 
 
 def _times_named(trees: Trees) -> Counter[str]:
-    references = (each for tree in trees.values() for each in statements_in(tree, *REFERENCES))
+    references = (each for tree in trees.values() for each in tree.references)
     return Counter(name for each in references for name in _files(each))
-
-
-def _outer_statements(trees: Trees) -> Iterator[tuple[nodes.Node, bool]]:
-    """Yield the statements that run at most once, each with whether its file's output is dropped."""
-    named = _times_named(trees)
-    pending = [name for name in trees if not named[name]]
-    while pending:
-        statements = [node for node, _ in _top_level(trees[pending.pop()])]
-        is_silent = any(isinstance(node, nodes.Extends) for node in statements)
-        for node in statements:
-            if isinstance(node, nodes.Extends | nodes.Include):
-                pending += (name for name in _files(node) if named[name] == 1 and name in trees)
-            yield node, is_silent
 
 
 class Dependencies:
@@ -119,13 +162,9 @@ class Dependencies:
     def __init__(self, trees: Trees) -> None:
         self._sources: defaultdict[str, set[str]] = defaultdict(set)
         for name, tree in trees.items():
-            self._sources[f"file {name}"] = _mentioned([tree])
-            for block in statements_in(tree, nodes.Block):
-                self._sources[f"block {block.name}"] |= _mentioned([block])
-                self._sources["self"].add(f"block {block.name}")
-            for node, conditions in _top_level(tree):
-                for target, sources in _bindings(node):
-                    self._sources[target] |= sources | _mentioned(conditions)
+            self._sources[f"file {name}"].update(tree.mentioned)
+            for target, sources in tree.definitions:
+                self._sources[target].update(sources)
 
     def of_iteration(self, loop: nodes.For) -> frozenset[str]:
         """Return all names that an iteration of an outer loop may read, directly or through others."""

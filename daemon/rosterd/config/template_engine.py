@@ -5,20 +5,23 @@
   Python itself. It cannot bound time and memory; the limits of the rendering process do.
 - The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
   watched, compared and kept together with it. It is a path below the template's folder, or a shipped file.
+- Templates share their unchanged files, so an edit only compiles what it changes. Compiled code stays in the memory
+  of the process that has made it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
-from types import TracebackType
-from typing import Any
+from types import CodeType, TracebackType
+from typing import Any, TypeAlias
+from weakref import WeakValueDictionary
 
-from jinja2 import BaseLoader, StrictUndefined, TemplateNotFound, TemplateSyntaxError, nodes
+from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, nodes
 from jinja2 import Template as CompiledTemplate
 from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
@@ -26,7 +29,7 @@ from jinja2.sandbox import SandboxedEnvironment
 
 from rosterd.config.older_templates import older_uses, source_to_compile
 from rosterd.config.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
-from rosterd.config.template_analysis import REFERENCES, statements_in
+from rosterd.config.template_analysis import Tree, Trees
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
@@ -35,8 +38,8 @@ _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
 _OPEN = frozenset({AdminState, Balancer, CheckView, IPv4Address, IPv6Address, ProxyView, Route, Server, ServiceView})
 """Types without a way to Python itself: their attributes are read without the sandbox's slower checks."""
 
-_KEPT = 8
-"""Compiled templates in the cache: the applied one and a candidate, with various parts."""
+_KEPT = 3
+"""Compiled templates in the cache: the applied one, the one that it has replaced, and a candidate."""
 
 _MAIN = ""
 """The name of the template's own file among its parts. No tag can name it."""
@@ -44,6 +47,9 @@ _MAIN = ""
 _EXTEND_SHIPPED = f'to extend the shipped template, write {{% extends "{SHIPPED}" %}}'
 _STATEMENT = re.compile(r"(?m)^[ \t]*[^#\s]")
 _COMMENT = re.compile(r"(?m)(?:^|[ \t])#")
+
+Rewrite: TypeAlias = Callable[[str, nodes.Template], None]
+"""Changes the syntax tree of the file with that name. It depends on nothing else, because the code is reused."""
 
 
 class Sandbox(SandboxedEnvironment):
@@ -69,14 +75,19 @@ class Sandbox(SandboxedEnvironment):
             return self.getattr(obj, argument)
         return super().getitem(obj, argument)
 
-    def prepare(self, template: Template, trees: Mapping[str, nodes.Template]) -> None:
-        """Let a subclass change the syntax trees of a template's files before they are compiled."""
+    def prepare(self, template: Template, trees: Trees) -> dict[str, list[Rewrite]]:  # noqa: ARG002  for subclasses
+        """Return the rewrites that each of a template's files gets before it is compiled."""
+        return {name: [] for name in trees}
+
+
+_PARSER = Sandbox()
+"""A tree refers to the environment that has parsed it, and would keep that of a template alive."""
 
 
 def included_names(source: str, label: str) -> tuple[str, ...]:
     """Return the names of the files that a source includes; none if it has a mistake, which `compiled` reports."""
     try:
-        return tuple(reference.name for reference in _references(Sandbox().parse(source), label))
+        return tuple(reference.name for reference in _references(Tree(_PARSER.parse(source)), label))
     except (TemplateSyntaxError, TemplateError, SyntaxError, ValueError, RecursionError):
         return ()
 
@@ -122,7 +133,7 @@ def place_of(template: Template, traceback: TracebackType | None) -> str:
 
 def ignored_lines(template: Template) -> list[str]:
     """Return a warning for each line of a valid template that has no effect because its file extends another one."""
-    return list(_ignored(_parsed(Sandbox(), template)))
+    return list(_ignored(_parsed(template)))
 
 
 def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
@@ -140,47 +151,86 @@ def _named(match: re.Match[str]) -> str:
     return NAMES_IN_TEMPLATE.get(match[1], match[1])
 
 
-@dataclass(frozen=True, slots=True)
 class _File:
-    label: str
-    tree: nodes.Template
+    """One version of a file, with the code that was made of it."""
+
+    def __init__(self, name: str, label: str, source: str) -> None:
+        self.name, self.label = name, label
+        with _syntax_errors(label):
+            self.tree = Tree(_PARSER.parse(source))
+        self._codes: dict[object, CodeType] = {}
+
+    def code(self, environment: Environment, rewrites: list[Rewrite]) -> CodeType:
+        key = type(environment), *rewrites
+        if key not in self._codes:
+            with _syntax_errors(self.label):
+                root = _copied(self.tree.root)  # Jinja's optimizer changes it too
+                for rewrite in rewrites:
+                    rewrite(self.name, root)
+                root.set_environment(environment)
+                self._codes[key] = environment.compile(root, self.name or None, self.label)
+        return self._codes[key]
+
+
+_FILES = WeakValueDictionary[tuple[str, str, str], _File]()
+"""The files of the compiled templates, by name, label and source."""
+
+
+def _copied(value: Any) -> Any:  # noqa: ANN401  a node, or any of its fields
+    """`copy.deepcopy` would take longer than parsing again."""
+    if isinstance(value, list):
+        return [_copied(item) for item in value]
+    if isinstance(value, nodes.Node):
+        return type(value)(*[_copied(getattr(value, name)) for name in value.fields], lineno=value.lineno)
+    return value
 
 
 class _Loader(BaseLoader):
-    def __init__(self) -> None:
-        self.templates: dict[str, CompiledTemplate] = {}
+    def __init__(self, files: Mapping[str, _File], rewrites: Mapping[str, list[Rewrite]]) -> None:
+        self._files, self._rewrites = files, rewrites
 
-    def load(self, _environment: object, name: str, _globals: object = None) -> CompiledTemplate:
-        if name not in self.templates:
+    def load(self, environment: Environment, name: str, _globals: object = None) -> CompiledTemplate:
+        if name not in self._files:
             raise TemplateNotFound(name)
-        return self.templates[name]
+        code = self._files[name].code(environment, self._rewrites[name])
+        return CompiledTemplate.from_code(environment, code, environment.globals)
 
 
 @lru_cache(maxsize=_KEPT)
 def _compiled(template: Template, _uncompared: object, kind: type[Sandbox]) -> CompiledTemplate:
-    environment, loader = kind(), _Loader()
-    environment.loader = loader
+    environment = kind()
     environment.globals["older"] = older_uses(template)
-    files = _parsed(environment, template)
+    files = _parsed(template)
     for file in files.values():
         _check_references(file, files, dict(template.absent))
     # Earlier releases accepted such lines in a template that extends a file of the user's; `rosterd check` warns.
     if SHIPPED in files and (ignored := list(_ignored(files))):
         raise TemplateError("\n".join(ignored))
     with _syntax_errors(template.label):
-        environment.prepare(template, {name: file.tree for name, file in files.items()})
-    for name, file in files.items():  # a mistake in a file is also found if no condition includes it yet
-        with _syntax_errors(file.label):
-            code = environment.compile(file.tree, name or None, file.label)
-        loader.templates[name] = CompiledTemplate.from_code(environment, code, environment.globals)
-    return loader.templates[_MAIN]
+        rewrites = environment.prepare(template, {name: file.tree for name, file in files.items()})
+    environment.loader = _Loader(files, rewrites)
+    for name in _compiled_at_once(files):
+        environment.get_template(name)
+    return environment.get_template(_MAIN)
 
 
-def _parsed(environment: Sandbox, template: Template) -> dict[str, _File]:
+def _compiled_at_once(files: Mapping[str, _File]) -> Iterator[str]:
+    """Yield the files that do not wait for their first use.
+
+    A mistake in a user's file is also found if no condition includes it yet. Nearly each configuration needs the
+    fragments of the shipped outline, and at a start they are compiled while the parent loads its modules.
+    """
+    for name, file in files.items():
+        if name == SHIPPED or not name.startswith(SHIPPED_PREFIX):
+            yield name
+            yield from (used.name for used in _references(file.tree, file.label) if used.name in files)
+
+
+def _parsed(template: Template) -> dict[str, _File]:
     files = {}
     for part in (Part(_MAIN, template.source, template.label), *template.parts):
-        with _syntax_errors(part.label):
-            files[part.name] = _File(part.label, environment.parse(source_to_compile(template, part)))
+        key = part.name, part.label, source_to_compile(template, part)
+        files[part.name] = _FILES[key] = _FILES.get(key) or _File(*key)
     return files
 
 
@@ -204,8 +254,8 @@ class _Reference:
     is_base: bool
 
 
-def _references(tree: nodes.Template, label: str) -> Iterator[_Reference]:
-    for node in statements_in(tree, *REFERENCES):
+def _references(tree: Tree, label: str) -> Iterator[_Reference]:
+    for node in tree.references:
         place, given = f"{label}:{node.lineno}", getattr(node, "template", None)
         is_base = isinstance(node, nodes.Extends)
         hint = f"; {_EXTEND_SHIPPED}" if is_base else ""
@@ -253,16 +303,16 @@ def _bases(name: str, files: Mapping[str, _File]) -> list[str]:
 def _ignored(files: Mapping[str, _File]) -> Iterator[str]:
     """Yield what Jinja would drop without a word from the files that extend another one."""
     for name, file in files.items():
-        body = file.tree.body
+        body = file.tree.root.body
         start = next((index for index, node in enumerate(body) if isinstance(node, nodes.Extends)), None)
         if start is None:
             continue
         bases = _bases(name, files)
-        blocks = dict.fromkeys(block.name for base in bases for block in files[base].tree.find_all(nodes.Block))
+        blocks = dict.fromkeys(block.name for base in bases for block in files[base].tree.blocks)
         for node in body[start + 1 :]:
             for line, why in _dropped(node, blocks, is_nested=False):
                 yield f"{file.label}:{line}: {why}"
-        for block in file.tree.find_all(nodes.Block) if SHIPPED in bases else ():
+        for block in file.tree.blocks if SHIPPED in bases else ():
             for data in block.find_all(nodes.TemplateData) if block.name == "server_options" else ():
                 if line := _line_of(_COMMENT, data):
                     why = "a # comment would hide the rest of the server line: write {# ... #} in server_options"

@@ -115,7 +115,7 @@ def test_template_is_compiled_once_for_whole_texts_and_for_frames():
     template, values = compile_template(each("once"), "t.j2"), variables("", ProxySettings(), (A,), ())
     with counted_calls() as calls:
         assert whole(template, values, MAX_TEXT, {}) == separated(template, values, Loops(frozenset()), MAX_TEXT).frame
-    assert calls["Reusing.prepare"] + calls["Sandbox.prepare"] == 1
+    assert calls["Sandbox.prepare"] == 1
 
 
 def test_reused_text_counts_toward_the_limit():
