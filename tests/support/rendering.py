@@ -100,7 +100,7 @@ def blueprint_of(settings: Settings, template: Template) -> ConfigRevision:
 
 
 async def combine_in_process(settings: Settings, template: Template) -> ConfigRevision:
-    """Combine settings and template as `combine_apart` does."""
+    """Combine settings and template as `combine_edit` does."""
     return blueprint_of(settings, template)
 
 

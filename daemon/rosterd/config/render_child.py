@@ -26,6 +26,9 @@ CPU_S = 2.0
 CPU_PER_SERVICE_S = 0.001
 LENGTH = struct.Struct("!Q")
 TEXTS, MISTAKE = b"T", b"M"
+FORK = "fork"
+"""The request for a copy of the process. It comes with two sockets: one for the copy's requests, and its lifeline."""
+EXIT_CODE = struct.Struct("!i")
 
 
 def max_cpu_s(variables: Iterable[Variables]) -> float:
@@ -43,12 +46,14 @@ _INHERITED = ("LD_LIBRARY_PATH", "LANG", "LC_ALL")
 class RenderChild:
     """The process, and the socket to it."""
 
-    def __init__(self) -> None:
-        self.socket: socket.socket | None = None
+    def __init__(self, connection: socket.socket | None = None) -> None:
+        """Start a process, unless there is a connection to one."""
+        self.socket = connection
         """None if the process is not running."""
         self.start_error = ""
         self._process: subprocess.Popen[bytes] | None = None
-        self.start()
+        if connection is None:
+            self.start()
 
     def start(self) -> None:
         """Start the process without waiting for it; `start_error` says why that failed."""
@@ -100,3 +105,28 @@ class RenderChild:
         with contextlib.suppress(subprocess.TimeoutExpired):
             return process.wait(END_WITHIN_S)
         return None
+
+
+class RenderFork(RenderChild):
+    """A copy of a rendering process, with all that it has compiled. `start` replaces a lost copy by a new process."""
+
+    def __init__(self, original: socket.socket) -> None:
+        """Send the request to an idle process; the caller reads its empty response. Raises `OSError`."""
+        message = pickle.dumps(FORK)
+        with contextlib.ExitStack() as on_error:
+            ours, theirs = map(on_error.enter_context, socket.socketpair())
+            self._lifeline, their_lifeline = map(on_error.enter_context, socket.socketpair())
+            with theirs, their_lifeline:
+                descriptors = [theirs.fileno(), their_lifeline.fileno()]
+                socket.send_fds(original, [LENGTH.pack(len(message)) + message], descriptors)
+            on_error.pop_all()
+        ours.setblocking(False)
+        super().__init__(ours)
+
+    def close(self) -> int | None:
+        code = super().close()
+        with self._lifeline as lifeline, contextlib.suppress(OSError, struct.error):
+            lifeline.settimeout(END_WITHIN_S)
+            lifeline.shutdown(socket.SHUT_WR)
+            (code,) = EXIT_CODE.unpack(lifeline.recv(EXIT_CODE.size))
+        return code

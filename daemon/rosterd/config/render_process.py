@@ -12,6 +12,8 @@ can interrupt. Templates therefore run in this process, which the kernel can end
   bytes from a process that runs templates.
 - The process inherits no environment but the locale and the paths of Python's modules and of libraries. It ends with
   its parent, however the parent ends: at the end of input, or within `CPU_S`.
+- On request it forks, so that an edited template is tried apart from the applied one, without importing and compiling
+  everything again. The copy has the same limits, and nothing returns from it to this process.
 - If the machine runs out of memory, the kernel ends this process before the daemon and HAProxy.
 """
 
@@ -19,16 +21,17 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import os
 import pickle
 import resource
 import signal
 import socket
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeAlias
 
-from rosterd.config.render_child import CPU_S, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_child import CPU_S, EXIT_CODE, FORK, LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.server_loops import prepared, separated, whole
 from rosterd.config.template import Template
 from rosterd.config.template_types import Loops, Variables
@@ -45,9 +48,12 @@ def serve(parent: socket.socket) -> None:
     last = None
     caches: _Caches = defaultdict(dict)
     kept = {}  # the last variables of each kind of request, so that `template_types.UNPACKED` still has their services
-    while head := parent.recv(LENGTH.size, socket.MSG_WAITALL):
-        pickled = parent.recv(LENGTH.unpack(head)[0], socket.MSG_WAITALL)
+    for pickled, descriptors in _messages(parent):
         request = pickle.loads(pickled)  # noqa: S301  the bytes come from the parent
+        if request == FORK:
+            _fork(parent, *descriptors)
+            parent.sendall(TEXTS + LENGTH.pack(0))
+            continue
         if isinstance(request, Template):
             _compile_ahead(request)
             continue
@@ -58,6 +64,52 @@ def serve(parent: socket.socket) -> None:
         kind, texts = _response(caches, *request)
         signal.setitimer(signal.ITIMER_PROF, 0)
         parent.sendall(kind + LENGTH.pack(len(texts)) + b"".join(LENGTH.pack(len(text)) + text for text in texts))
+
+
+def _messages(parent: socket.socket) -> Iterator[tuple[bytes, list[int]]]:
+    while True:
+        first, descriptors, _, _ = socket.recv_fds(parent, 1, maxfds=2)
+        if not first:
+            return
+        (length,) = LENGTH.unpack(first + parent.recv(LENGTH.size - 1, socket.MSG_WAITALL))
+        yield parent.recv(length, socket.MSG_WAITALL), descriptors
+
+
+def _fork(parent: socket.socket, requests_fd: int, lifeline_fd: int) -> None:
+    """Start a copy that serves other requests. If that fails, the parent finds their socket closed.
+
+    The copy is no child of the parent. So a supervisor kills it when the lifeline closes, and reports its exit code.
+    """
+    requests, lifeline = socket.socket(fileno=requests_fd), socket.socket(fileno=lifeline_fd)
+
+    def run_copy() -> None:
+        lifeline.close()
+        serve(requests)
+
+    def supervise() -> None:
+        parent.close()
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        copy = _forked(run_copy)
+        requests.close()
+        lifeline.recv(1)
+        os.kill(copy, signal.SIGKILL)
+        _, status = os.waitpid(copy, 0)
+        lifeline.sendall(EXIT_CODE.pack(os.waitstatus_to_exitcode(status)))
+
+    with requests, lifeline, contextlib.suppress(OSError):
+        _forked(supervise)
+
+
+def _forked(run: Callable[[], None]) -> int:
+    """Run a function in a new process, and return its id."""
+    if pid := os.fork():
+        return pid
+    try:
+        gc.freeze()  # a collection would copy each page of memory
+        run()
+        os._exit(0)
+    finally:
+        os._exit(1)
 
 
 def _compile_ahead(template: Template) -> None:
@@ -103,6 +155,7 @@ def main() -> None:
     # Signals of a terminal or a process group are for the parent.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1):
         signal.signal(number, signal.SIG_IGN)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the supervisors of copies
     gc.freeze()  # the modules stay, and compiling causes many collections
     serve(socket.socket(fileno=0))
 

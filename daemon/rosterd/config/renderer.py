@@ -15,7 +15,7 @@ from functools import partial
 from operator import is_
 from typing import Protocol
 
-from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, max_cpu_s
+from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import Rollout
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
@@ -123,6 +123,21 @@ class Renderer:
                         raise RenderFailed(f"{template.label}: cannot be rendered: {error}{_end(code)}") from error
         raise AssertionError("the second attempt returns or raises")
 
+    async def fork(self) -> Renderer:
+        """Return a renderer with a copy of the process; with a new process if there is none to copy."""
+        async with self._one_at_a_time:
+            if (connection := self._child.socket) is None:
+                return Renderer()
+            with contextlib.suppress(OSError, _Ended), contextlib.ExitStack() as on_error:
+                copy = RenderFork(connection)
+                on_error.callback(copy.close)
+                on_error.callback(self.close)  # a late response would be taken for that of the next request
+                async with asyncio.timeout(DEADLINE_S):
+                    await _response(connection, count=0, max_text=0)
+                on_error.pop_all()
+                return Renderer(copy)
+        return Renderer()
+
     def close(self) -> int | None:
         """End the process, and return its exit code, negative for a signal; None if there is no code."""
         self._repeatable = ()
@@ -164,17 +179,12 @@ class Renderer:
 async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings, template: Template) -> ConfigRevision:
     """Combine the settings and the template of an edit.
 
-    Starting a process takes most of the time of an edit, and the applied template needs none.
+    An untried template gets a temporary process, so that it cannot disturb the one that serves.
     """
     if template == rollout.last_good_or_candidate.template:
         return await renderer.revision(settings, template)
-    return await combine_apart(settings, template)
-
-
-async def combine_apart(settings: Settings, template: Template) -> ConfigRevision:
-    """Combine in a temporary process, so that an untried template cannot disturb the one that serves."""
-    with contextlib.closing(Renderer()) as renderer:
-        return await renderer.revision(settings, template)
+    with contextlib.closing(await renderer.fork()) as apart:
+        return await apart.revision(settings, template)
 
 
 def _end(code: int | None) -> str:
@@ -190,6 +200,10 @@ async def _exchange(connection: socket.socket, request: bytes, count: int, max_t
     """Send a request and return the response. Raises `TemplateError` if that is an error."""
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(connection, LENGTH.pack(len(request)) + request)
+    return await _response(connection, count, max_text)
+
+
+async def _response(connection: socket.socket, count: int, max_text: int) -> tuple[str, ...]:
     kind, max_bytes = await _read(connection, len(TEXTS)), MAX_BYTES_OF_CHARACTER * max(max_text, MAX_ERROR)
     expected = count if kind == TEXTS else 1
     if await _read_length(connection, count) != expected:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import resource
 import signal
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,7 @@ from rosterd.policy import PolicyInput
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from testbed.members import record, table_of
 from tests.support.rendering import InProcessRenderer, outcome_of, rendering_processes
+from tests.support.waiting import until
 
 MARK = "description rosterd:{{ structure }}\n"
 
@@ -149,15 +151,53 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     assert await in_process.configuration(blueprint, aside) == await renderer.configuration(blueprint, aside)
 
 
-async def test_edit_of_the_settings_alone_starts_no_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The start takes most of the time of an edit. Only a new template is tried in a separate process."""
-    template = Template("t.j2", MARK)
-    with closing(Renderer()) as renderer:
-        rollout = Rollout(await renderer.revision(Settings(), template), None)
-        monkeypatch.setattr("sys.executable", "/nowhere")  # no other process can be started
-        assert await combine_edit(renderer, rollout, Settings(), template) == rollout.newest
-        with pytest.raises(TemplateError, match="cannot be rendered"):
-            await combine_edit(renderer, rollout, Settings(), Template("t.j2", f"{MARK}maxconn 1\n"))
+@pytest.mark.parametrize("added", ["", "maxconn 1\n"], ids=["settings", "template"])
+async def test_edit_starts_no_python(renderer, monkeypatch, added):
+    """The start would take most of the time of an edit."""
+    rollout = Rollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
+    monkeypatch.setattr("sys.executable", "/nowhere")
+    edited = Template("t.j2", MARK + added)
+    combined = await combine_edit(renderer, rollout, Settings(), edited)
+    assert combined.structure == (await renderer.revision(Settings(), edited)).structure
+    with pytest.raises(TemplateError, match="more than 512 MiB of memory"):
+        await combine_edit(renderer, rollout, Settings(), Template("t.j2", "{{ 'x' * 10**9 }}"))
+
+
+def copies():
+    supervisors = [pid for process in rendering_processes(os.getpid()) for pid in rendering_processes(process)]
+    found = []
+    for supervisor in supervisors:
+        with suppress(OSError):  # that of an earlier edit has ended
+            found += rendering_processes(supervisor)
+    return found
+
+
+@pytest.mark.parametrize("end", ["limit", "cancellation"])
+async def test_endless_edit_runs_beside_the_applied_template_and_leaves_no_process(renderer, end):
+    applied = await renderer.revision(Settings(), Template("t.j2", MARK))
+    endless = Template("t.j2", "{{ 9 ** (9 ** 9) }}")
+    edit = asyncio.create_task(combine_edit(renderer, Rollout(applied, None), Settings(), endless))
+    await until(copies)
+    assert await renderer.revision(Settings(), applied.template) == applied
+    (copy,) = copies()
+    if end == "limit":
+        os.kill(copy, signal.SIGPROF)
+        with pytest.raises(TemplateError, match="more than 2 s of processor time"):
+            await edit
+    else:
+        edit.cancel()
+        await asyncio.wait([edit])
+    await until(lambda: not Path(f"/proc/{copy}").exists())
+
+
+async def test_edit_is_tried_although_the_process_was_killed(renderer):
+    renderer.close()
+    others = set(rendering_processes(os.getpid()))
+    rollout = Rollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
+    (process,) = set(rendering_processes(os.getpid())) - others
+    os.kill(process, signal.SIGKILL)
+    edited = Template("t.j2", f"{MARK}maxconn 1\n")
+    assert (await combine_edit(renderer, rollout, Settings(), edited)).template == edited
 
 
 async def test_service_that_a_template_has_changed_is_whole_in_the_next_request(renderer):
