@@ -19,12 +19,14 @@ import yaml
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel, run
 from rosterd_ctl.project import compose
-from rosterd_ctl.project.model import EXTENSION, Document
+from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
 
 _FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_CHOICES: Final = {"kind": (APP, *Kind), "snapshot": ("true", "false")}
+_SERVICE_KEYS: Final = ("hosts", *_CHOICES)
 _UNSET: Final = re.compile(r'The \\?"(\w+)\\?" variable is not set')
 
 
@@ -155,7 +157,9 @@ class Checkout:
 
     def _targets_in(self, written: Document) -> Targets:
         own = _extension(written, "", ("hosts", "balancers", "addresses"))
-        of_services = [_extension(each, f"{name}: ", ("hosts",)) for name, each in written.get("services", {}).items()]
+        of_services = [
+            _extension(each, f"{name}: ", _SERVICE_KEYS) for name, each in written.get("services", {}).items()
+        ]
         targets = Targets(
             name=written["name"],
             hosts=self._selection.hosts or own.get("hosts", (OWN_ENGINE,)),
@@ -232,7 +236,10 @@ def _extension(section: Document, where: str, keys: Collection[str]) -> Document
         name = f"{where}{EXTENSION}.{key}"
         if key not in keys:
             raise Refused(f"{name} is not known: use {', '.join(keys)}")
-        if key == "addresses":
+        if key in _CHOICES:
+            if value not in _CHOICES[key]:
+                raise Refused(f"{name} is {value!r}: write one of {', '.join(_CHOICES[key])}")
+        elif key == "addresses":
             if not isinstance(value, dict) or not _are_words(list(value.values())):
                 raise Refused(f"{name} needs a different address for each host, such as `ssh://web1: 10.8.0.1`")
         elif not isinstance(value, list) or not _are_words(value):

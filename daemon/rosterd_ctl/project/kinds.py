@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from rosterd_ctl.project.model import COMPLETED, Document, Image, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import APP, COMPLETED, EXTENSION, Document, Image, Kind, Mount, Project, Service, Storage
 from rosterd_node.registrar.labels import labels_of
 
 
 def project_of(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
-    """Read Compose's resolved file, given the image and the mounts of each service."""
+    """Read Compose's resolved file, given the image and the mounts of each service. Raises Refused."""
     services = {name: _service(name, each, images[name], mounts[name]) for name, each in config["services"].items()}
+    services = {name: service.with_options(_options(service, config)) for name, service in services.items()}
     kinds = _kinds(config, services)
-    return Project(
+    project = Project(
         name=config["name"],
         services={name: replace(each, kind=kinds[name]) for name, each in services.items()},
         volumes={each["name"]: each | {"x-key": key} for key, each in config.get("volumes", {}).items()},
         networks=config.get("networks", {}),
     )
+    errors = [f"{name}: {error}" for name in services for error in _contradictions(project, project.services[name])]
+    if errors:
+        raise Refused("\n".join(errors))
+    return project
 
 
 def _service(name: str, config: Document, image: Image, mounts: list[Mount]) -> Service:
@@ -34,6 +41,44 @@ def _service(name: str, config: Document, image: Image, mounts: list[Mount]) -> 
     return Service(name, definition, image, (*mounts, *of_image), tuple(config.get("x-rosterd", {}).get("hosts", ())))
 
 
+def _options(service: Service, config: Document) -> Document:
+    written = config["services"][service.name].get(EXTENSION, {})
+    hosts = service.image.upstreams.union(*(mount.upstreams for mount in service.mounts))
+    upstreams = []
+    for name, other in config["services"].items():
+        networks = [network for network in other.get("networks", {}).values() if network]
+        aliases = (alias for network in networks for alias in network.get("aliases", ()))
+        if name != service.name and hosts & {name, other.get("container_name"), *aliases}:
+            upstreams.append(name)
+    options = {
+        "kind": written.get("kind"),
+        "snapshot": written.get("snapshot") in ("true", True),
+        "upstreams": upstreams,
+    }
+    return {key: value for key, value in options.items() if value}
+
+
+def _contradictions(project: Project, service: Service) -> Iterator[str]:
+    declared = service.declared_kind
+    key = f"{EXTENSION}.kind is {declared}"
+    if declared not in ("", Kind.SITE) and service.kind is Kind.SITE:
+        yield f"{key}, but its labels make it a site: remove the key, or give it `labels: []`"
+    elif declared not in ("", Kind.MIGRATION) and service.kind is Kind.MIGRATION:
+        yield f"{key}, but another service waits for its end: remove the key, or the condition {COMPLETED}"
+    elif declared == Kind.SITE and service.kind is not Kind.SITE:
+        yield f"{key}, but it has no route: give it the label rosterd.hosts"
+    elif declared == APP and not units.sites_of(project, service):
+        yield f"{key}, but no site uses it: name it in the depends_on of the site in front of it"
+    if not service.takes_snapshot:
+        return
+    if service.kind is not Kind.SITE:
+        yield f"only a site can have {EXTENSION}.snapshot: remove the key"
+    elif not any(mount.holds_data for mount in service.mounts):
+        yield f"{EXTENSION}.snapshot finds no writable mount to copy: put the data into a volume, or remove the key"
+    elif service.order == "start-first":
+        yield f"{EXTENSION}.snapshot has to stop the site first: remove the key, or `order: start-first`"
+
+
 def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]:
     def origins(service: Service) -> set[object]:
         build = config["services"][service.name].get("build")
@@ -42,6 +87,7 @@ def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]
         return {service.image.fingerprint, (build["context"], build.get("dockerfile"), build.get("dockerfile_inline"))}
 
     awaited = {name for each in services.values() for name, condition in each.needs.items() if condition == COMPLETED}
+    awaited.update(name for name, service in services.items() if service.declared_kind == Kind.MIGRATION)
     sites = {name for name, each in services.items() if labels_of(each.as_container(config["name"]))} - awaited
     of_sites = {origin for name in sites for origin in origins(services[name])}
     # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
@@ -58,6 +104,8 @@ def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]
             kinds[name] = Kind.MIGRATION
         elif name in sites:
             kinds[name] = Kind.SITE
+        elif service.declared_kind:
+            kinds[name] = Kind.DATA if service.declared_kind == Kind.DATA else Kind.WORKER
         elif has_volume and of_sites.isdisjoint(origins(service)) and name not in migrated:
             kinds[name] = Kind.DATA
         else:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ Document = dict[str, Any]
 
 EXTENSION: Final = "x-rosterd"
 COMPLETED: Final = "service_completed_successfully"
+APP: Final = "app"
+"""In `x-rosterd.kind` and in the plan: a worker that is released together with the site in front of it."""
 
 RELEASE_IMAGES: Final = "rosterd.invalid/release"
 """No registry can have this name, so Docker never pulls a stranger's image in the place of a missing one."""
@@ -56,6 +58,8 @@ class Mount:
     """Of the content that travels."""
     is_secret: bool = False
     has_local_content: bool = False
+    upstreams: frozenset[str] = field(default=frozenset(), compare=False)
+    """The hosts to which its files make a proxy pass requests. Only `Service.upstreams` is stored."""
 
     @property
     def holds_data(self) -> bool:
@@ -78,6 +82,8 @@ class Image:
     labels: dict[str, str] = field(default_factory=dict)
     is_built: bool = False
     """By this project, so that no other one relies on its name."""
+    upstreams: frozenset[str] = field(default=frozenset(), compare=False)
+    """As for a mount."""
 
     def __str__(self) -> str:
         return f"{self.name.partition('@')[0]}@{self.fingerprint[:8]}"
@@ -102,6 +108,24 @@ class Service:
     def options(self) -> Document:
         """How it is released. A change to these alone needs no new container."""
         return dict(self.definition.get(EXTENSION, {}))
+
+    @property
+    def declared_kind(self) -> str:
+        return str(self.options.get("kind", ""))
+
+    @property
+    def takes_snapshot(self) -> bool:
+        return bool(self.options.get("snapshot"))
+
+    @property
+    def upstreams(self) -> list[str]:
+        """The services to which its configuration files pass requests."""
+        return list(self.options.get("upstreams", ()))
+
+    def with_options(self, options: Document) -> Service:
+        if not options:
+            return self
+        return replace(self, definition=self.definition | {EXTENSION: self.options | options})
 
     @property
     def of_container(self) -> Document:
@@ -153,21 +177,28 @@ class Service:
         return [port for port in ports if port.number]
 
     @property
+    def order(self) -> str:
+        return str(self.definition.get("deploy", {}).get("update_config", {}).get("order", ""))
+
+    @property
     def why_stopped_first(self) -> str:
         """Why two versions of a site cannot run side by side; empty if they can."""
-        order = self.definition.get("deploy", {}).get("update_config", {}).get("order")
         networks = self.definition.get("networks", {}).values()
         written = [mount.target for mount in self.mounts if mount.holds_data]
-        if "container_name" in self.definition:
-            return "it has a container_name"
         if self.fixed_ports:
             return "it has a fixed port"
         if any(each and each.keys() & {"ipv4_address", "ipv6_address"} for each in networks):
             return "it has a fixed address"
-        if order == "stop-first":
+        if self.order == "stop-first":
             return "its update_config says so"
-        if written and order != "start-first":
+        if self.order == "start-first":
+            return ""
+        if self.takes_snapshot:
+            return "its data is copied for a snapshot"
+        if written:
             return f"it may write {written[0]} (if two copies may, set deploy.update_config.order: start-first)"
+        if "container_name" in self.definition:
+            return "it has a container_name (if two copies may run, set deploy.update_config.order: start-first)"
         return ""
 
     def connects_to(self, other: str) -> bool:
@@ -177,6 +208,9 @@ class Service:
             if in_address.search(value) or (value == other and "HOST" in name.upper()):
                 return True
         return other in self.needs
+
+    def uses(self, other: str) -> bool:
+        return other in self.upstreams or self.connects_to(other)
 
     def as_container(self, project: str) -> Container:
         """Return what a registrar would see of it."""
@@ -210,6 +244,9 @@ class Project:
     services: dict[str, Service]
     volumes: Document = field(default_factory=dict)
     networks: Document = field(default_factory=dict)
+
+    def of_kind(self, kind: Kind) -> list[Service]:
+        return [service for service in self.services.values() if service.kind is kind]
 
     def with_services_of(self, other: Project, names: Collection[str]) -> Project:
         """Return it with these services as another version of the project has them, or lacks them."""

@@ -15,6 +15,7 @@ from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Document, Mount, Storage
+from rosterd_ctl.project.upstreams import upstreams_in
 
 SEEDED_AT: Final = 1_000_000_000
 """A seeded file has this time until an app writes it."""
@@ -118,7 +119,9 @@ class Sources:
                 tar.addfile(entry, io.BytesIO(content))
         digest = hashed.hexdigest()[:24]
         self.archives[digest] = archive.getvalue()
-        return replace(mount, digest=digest)
+        is_of_proxy = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
+        upstreams = upstreams_in(content for _, content in entries if is_of_proxy)
+        return replace(mount, digest=digest, upstreams=frozenset(upstreams))
 
 
 def _relative(source: str) -> str:

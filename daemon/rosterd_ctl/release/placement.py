@@ -11,7 +11,8 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.release.history import Layout
 from rosterd_ctl.remote.running import HostState, folder_of
 
@@ -41,6 +42,11 @@ def place(project: Project, urls: Sequence[str], hosts: Sequence[HostState], bef
             placed[name] = [first]
         if service.kind is Kind.MIGRATION and len(placed[name]) > 1:
             raise Refused(f"{name} is a migration, and runs once: name one host in its x-rosterd.hosts")
+    for name, service in project.services.items():
+        # A guess does not multiply a service, which may be one that has to run once.
+        if service.declared_kind == APP and not service.hosts and not project.data_of(service):
+            sites = units.sites_of(project, service)
+            placed[name] = [host for host in hosts if any(host in placed[site] for site in sites)] or placed[name]
     _refuse_split_data(project, placed)
     with_data = [name for name, each in project.services.items() if project.data_of(each)]
     in_use = [host for host in hosts if host.containers or any(host in each for each in placed.values())]

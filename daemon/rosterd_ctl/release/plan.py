@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
+from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Kind, Project, Service, Storage
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
 from rosterd_ctl.release import checks
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.drift import drift
@@ -32,10 +34,20 @@ class Step:
     service: Service
     replicas: Mapping[str, int]
     """By the name of the host."""
+    apps: tuple[Step, ...] = ()
+    """The changed apps behind this site, in their order. They are replaced while its requests are held."""
+    proxies: tuple[str, ...] = ()
+    """The services that must find its new address. An app's own site is not among them."""
+
+    @property
+    def why_stopped_first(self) -> str:
+        if self.apps:
+            return f"it is one unit with {', '.join(app.service.name for app in self.apps)}"
+        return self.service.why_stopped_first
 
     def __str__(self) -> str:
-        if self.action is Action.SWITCH and self.service.why_stopped_first:
-            return f"stop first, and hold requests, since {self.service.why_stopped_first}"
+        if self.action is Action.SWITCH and self.why_stopped_first:
+            return f"stop first, and hold requests, since {self.why_stopped_first}"
         return self.action.value
 
 
@@ -73,13 +85,18 @@ class Plan:
         return not self.steps and not self.removed
 
     @property
+    def all_steps(self) -> list[Step]:
+        """With those of the apps, each before its site."""
+        return _with_apps(self.steps)
+
+    @property
     def created(self) -> list[Service]:
-        return _created_by(self.steps)
+        return _created_by(self.all_steps)
 
     def ended_drains(self, serving: Serving) -> Iterator[str]:
         """A drain belongs to a container, so it ends when that is replaced."""
         drained = {(server.service, server.host) for server in serving.servers if server.is_drained}
-        for step in self.steps:
+        for step in self.all_steps:
             for host in (host for host in step.replicas if (step.service.name, host) in drained):
                 yield (
                     f"{step.service.name} is drained on {host}, and its new containers there get requests: "
@@ -88,12 +105,18 @@ class Plan:
 
     def rows(self) -> Iterator[tuple[str, ...]]:
         """Yield each service with its kind, its hosts, and what happens to it."""
-        happenings = {step.service.name: str(step) for step in self.steps} | dict(self.left)
+        happenings = {step.service.name: str(step) for step in self.all_steps} | dict(self.left)
+        project = self.wanted.project
         for name, happening in happenings.items():
             hosts = ", ".join(host.name for host in self.wanted.placement.hosts[name])
-            yield name, self.wanted.project.services[name].kind, hosts, happening
+            service = project.services[name]
+            yield name, APP if units.sites_of(project, service) else service.kind, hosts, happening
         for name in self.removed:
             yield name, "-", "-", "stop, and keep its volumes"
+
+
+def _with_apps(steps: Sequence[Step]) -> list[Step]:
+    return [part for step in steps for part in (*step.apps, step)]
 
 
 def _created_by(steps: Sequence[Step]) -> list[Service]:
@@ -105,26 +128,53 @@ def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> P
     return _Planner(request, hosts, history).plan()
 
 
+def _to_deploy(project: Project, history: History) -> Project:
+    known_data = []
+    for name in project.services:
+        newest = history.project_with(name)
+        if newest and newest.services[name].kind is Kind.DATA:
+            known_data.append(name)
+    return units.with_apps(project, known_data)
+
+
+def _to_roll_back(target: Project, history: History) -> Project:
+    """Return the earlier project with today's data services."""
+    services = {name: _as_known_now(service, history.services.get(name)) for name, service in target.services.items()}
+    project = replace(target, services=services)
+    for service in (*services.values(), *history.services.values()):
+        if service.kind is Kind.DATA and (newest := history.project_with(service.name)):  # it may have been dropped
+            project = project.with_services_of(newest, [service.name])
+    return project
+
+
+def _as_known_now(earlier: Service, current: Service | None) -> Service:
+    """A key that corrects a guess holds for earlier releases too. And 0.5.0 has stored no upstreams."""
+    if current is None:
+        return earlier
+    if current.declared_kind in (APP, Kind.WORKER) and earlier.kind in (Kind.DATA, Kind.WORKER):
+        earlier = replace(earlier, kind=Kind.WORKER).with_options({"kind": current.declared_kind})
+    if current.upstreams and not earlier.upstreams:
+        earlier = earlier.with_options({"upstreams": current.upstreams})
+    return earlier
+
+
 class _Planner:
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
         self._request, self._hosts, self._history = request, hosts, history
         self._released = history.current or Project(request.project.name, {})
-        self._project = request.project
         if request.is_rollback:
-            either = (*self._project.services.values(), *self._released.services.values())
-            data = {each.name for each in either if each.kind is Kind.DATA} & self._released.services.keys()
-            self._project = self._project.with_services_of(self._released, data)
-            for name, service in request.project.services.items():
-                if service.kind is Kind.DATA and (newest := history.project_with(name)):  # it may have been dropped
-                    self._project = self._project.with_services_of(newest, [name])
+            self._project = _to_roll_back(request.project, history)
+        else:
+            self._project = _to_deploy(request.project, history)
         self._services = self._project.services
         self._wanted = Definitions(self._project, place(self._project, request.urls, hosts, history.layout))
         self._placed = self._wanted.placement.hosts
 
     def plan(self) -> Plan:
         steps, removed = self._steps(), self._removed()
-        self._refuse_obstacles(steps)
-        created, stepped = _created_by(steps), {step.service.name for step in steps}
+        all_steps = _with_apps(steps)
+        self._refuse_obstacles(all_steps)
+        created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
         untouched = [service for service in self._services.values() if service not in created]
         outdated = [service for service in untouched if not self._is_current(service)]
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
@@ -215,20 +265,44 @@ class _Planner:
     def _steps(self) -> list[Step]:
         """Go through the kinds in their order. A service comes after its migrations and its missing dependencies."""
         steps: dict[str, Step] = {}
+        begun: set[str] = set()
+        due = [service for kind in Kind for service in self._project.of_kind(kind) if self._is_due(service)]
 
         def add(service: Service) -> None:
-            if service.name in steps:
+            for site in units.sites_of(self._project, service):
+                add(self._services[site])
+            # An app gets past this only if something that its site needs depends on it. It then starts alone.
+            if service.name in begun:
                 return
-            for needed in self._prerequisites(service):
-                add(needed)
-            replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
-            steps[service.name] = Step(self._action(service), service, replicas)
+            begun.add(service.name)
+            apps = self._changed_apps(service)
+            unit = [*apps, service]
+            upstreams = [other for other in due if service.name in units.proxies_of(self._project, other)]
+            for needed in (*(needed for part in unit for needed in self._prerequisites(part)), *upstreams):
+                if needed not in unit:
+                    add(needed)
+            inside = tuple(self._step(app, site=service.name) for app in apps if app.name not in begun)
+            begun.update(app.name for app in apps)
+            steps[service.name] = replace(self._step(service), apps=inside)
+            for app in apps:
+                add(app)  # for its further sites
 
-        due = [each for kind in Kind for each in self._services.values() if each.kind is kind and self._is_due(each)]
-        migrations = [one for each in due for one in self._prerequisites(each) if one.kind is Kind.MIGRATION]
-        for service in (*(each for each in due if each.kind is Kind.DATA), *migrations, *due):
+        data = [service for service in due if service.kind is Kind.DATA]
+        needed = [needed for service in due for needed in self._prerequisites(service)]
+        migrations = [service for service in needed if service.kind is Kind.MIGRATION]
+        for service in (*data, *migrations, *due):
             add(service)
         return list(steps.values())
+
+    def _step(self, service: Service, site: str = "") -> Step:
+        replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
+        proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
+        return Step(self._action(service), service, replicas, proxies=proxies)
+
+    def _changed_apps(self, site: Service) -> list[Service]:
+        changed = {app.name: app for app in units.apps_of(self._project, site) if not self._is_current(app)}
+        order = TopologicalSorter({name: app.needs for name, app in changed.items()}).static_order()
+        return [changed[name] for name in order if name in changed]
 
     def _prerequisites(self, service: Service) -> Iterator[Service]:
         for needed in (self._services[name] for name in service.needs if name in self._services):
@@ -240,6 +314,8 @@ class _Planner:
 
     def _is_due(self, service: Service) -> bool:
         named = self._request.named
+        if any(not named or {service.name, app.name} & set(named) for app in self._changed_apps(service)):
+            return True
         if named and service.name not in named:
             return False
         if service.kind is Kind.MIGRATION:
@@ -314,6 +390,9 @@ class _Planner:
 
     def _notes(self, created: Sequence[Service]) -> Iterator[str]:
         yield from drift(self._hosts, self._history)
+        for name, guess in units.guesses(self._project):
+            if not self._is_current(self._services[name]):
+                yield f"{name} {guess}"
         for name in sorted(self._request.inactive):
             if any(host.running(name) for host in self._hosts):
                 yield f"{name} runs, and stays as it is: to release it too, give its --profile"

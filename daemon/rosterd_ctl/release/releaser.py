@@ -216,7 +216,7 @@ class Releaser:
         attempt = Attempt(
             release=self.seen.history.next_number,
             before=tuple(running_replicas(look.hosts)),
-            replicas={step.service.name: dict(step.replicas) for step in plan.steps},
+            replicas={step.service.name: dict(step.replicas) for step in plan.all_steps},
             excused=tuple(self._excused(look.faults(as_it_runs(plan.result, look.hosts)), plan, request)),
         )
         # Only the balancers know the containers that 0.5.0 has started on a host that is down now.
@@ -226,7 +226,7 @@ class Releaser:
 
     def _record_of(self, plan: Plan, commit: str, rollback_to: int | None) -> Release:
         running = {fingerprint for state in self.seen.states for fingerprint in state.fingerprints.values()}
-        running.update(step.service.image.fingerprint for step in plan.steps)
+        running.update(step.service.image.fingerprint for step in plan.all_steps)
         services = sorted(plan.result.services.items())
         return Release(
             number=self.seen.history.next_number,
@@ -236,9 +236,11 @@ class Releaser:
             images={name: str(service.image) for name, service in services if service.image.fingerprint in running},
             rollback_to=rollback_to,
             project=plan.result,
-            replaced=tuple(step.service.name for step in plan.steps if step.service.kind in (Kind.SITE, Kind.WORKER)),
+            replaced=tuple(
+                step.service.name for step in plan.all_steps if step.service.kind in (Kind.SITE, Kind.WORKER)
+            ),
             removed=tuple(plan.removed),
-            hosts={step.service.name: tuple(step.replicas) for step in plan.steps},
+            hosts={step.service.name: tuple(step.replicas) for step in plan.all_steps},
         )
 
 

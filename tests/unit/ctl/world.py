@@ -65,7 +65,7 @@ class World:
         plan, number = self.plan(*named), self.history.next_number
         for name, host in list(self.hosts.items()):
             document = plan.wanted.document(host, number)
-            for step in plan.steps:
+            for step in plan.all_steps:
                 service = step.service
                 self.remove(name, service.name)
                 for _ in range(step.replicas.get(name, 0)):
@@ -78,8 +78,8 @@ class World:
                         environment=service.environment,
                         ports=tuple(service.fixed_ports),
                     )
-        replaced = tuple(each.service.name for each in plan.steps if each.service.kind in (Kind.SITE, Kind.WORKER))
-        hosts = {each.service.name: tuple(each.replicas) for each in plan.steps}
+        replaced = tuple(each.service.name for each in plan.all_steps if each.service.kind in (Kind.SITE, Kind.WORKER))
+        hosts = {each.service.name: tuple(each.replicas) for each in plan.all_steps}
         release = Release(number, "", "", "", {}, project=plan.result, replaced=replaced, hosts=hosts)
         history = self.history.begun(release, plan.wanted.placement.layout).with_last(replace(release, outcome=outcome))
         self.history = history_in(text_of(history).encode(), "")
