@@ -26,7 +26,8 @@ class Conversation(Protocol):
 class Program:
     """It has a session of its own, so that no signal to our process group ends it. The end of its input does."""
 
-    def __init__(self, command: Sequence[str], environ: Mapping[str, str]) -> None:
+    def __init__(self, command: Sequence[str], environ: Mapping[str, str], end_within_s: float = END_WITHIN_S) -> None:
+        self._end_within_s = end_within_s
         pipe = subprocess.PIPE
         self._process = subprocess.Popen(
             command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
@@ -48,7 +49,7 @@ class Program:
             return b""
 
     def close(self) -> tuple[int, str]:
-        killer = threading.Timer(END_WITHIN_S, self._process.kill)
+        killer = threading.Timer(self._end_within_s, self._process.kill)
         killer.start()
         with contextlib.suppress(BrokenPipeError):
             self._input.close()
@@ -60,4 +61,5 @@ class Program:
 
     def _read_errors(self) -> None:
         with cast("IO[bytes]", self._process.stderr) as errors:
-            self._errors.extend(errors)
+            # Docker follows an error of its own with a hint at its usage.
+            self._errors.extend(line for line in errors if line.strip() and b"--help" not in line)

@@ -7,13 +7,14 @@ import errno
 import io
 import json
 import os
+import subprocess
 import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
@@ -113,6 +114,14 @@ class Engine:
     def converse(self, container: str, command: Sequence[str]) -> Conversation:
         """Start a command in a container, to exchange lines with it."""
         return Program(["docker", "exec", "--interactive", container, *command], self.environ)
+
+    def run_attached(self, arguments: Sequence[str], end_within_s: float) -> Conversation:
+        """Start a container with these arguments of `docker run`, to exchange lines with it."""
+        return Program(["docker", "run", "--interactive", *arguments], self.environ, end_within_s)
+
+    def save(self, image: str, file: IO[bytes]) -> None:
+        if subprocess.call(["docker", "save", image], env=self.environ, stdout=file):
+            raise CtlError(f"`docker save` has failed: see that {tempfile.gettempdir()} has room for an image")
 
     @contextlib.contextmanager
     def mounted(self, image: str, folder: str) -> Iterator[str]:

@@ -177,8 +177,7 @@ def _saved(engine: Engine, image: str, name: str) -> Iterator[Path]:
     with tempfile.NamedTemporaryFile() as file:
         engine.tag(image, name)
         try:
-            if subprocess.call(["docker", "save", name], env=engine.environ, stdout=file):
-                raise CtlError(f"`docker save` has failed: see that {tempfile.gettempdir()} has room for an image")
+            engine.save(name, file)
         finally:
             engine.untag(name)
         yield Path(file.name)

@@ -5,17 +5,17 @@ from __future__ import annotations
 import contextlib
 import json
 import secrets
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
 from dataclasses import asdict
-from typing import IO, Final, cast
+from typing import Final
 
 from docker.errors import APIError
 
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.remote.conversation import Conversation
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import folder_of, lock_of
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
@@ -31,33 +31,31 @@ FREED_WITHIN_S: Final = 10.0
 
 
 class Lock:
-    def __init__(self, host: Host, process: subprocess.Popen[bytes]) -> None:
-        self.host = host
-        self._input, self._output = cast("IO[bytes]", process.stdin), cast("IO[bytes]", process.stdout)
+    def __init__(self, host: Host, conversation: Conversation) -> None:
+        self.host, self._conversation = host, conversation
         self._speaking = threading.RLock()
         self._swaps: dict[str, Swap] = {}
-        self._last_words = "the connection has ended"
+        self._last_words = ""
         self.keeps_ledger = False
 
     def tell(self, **message: object) -> None:
         """Raises CtlError if the lock is lost."""
         with self._speaking:
-            with contextlib.suppress(BrokenPipeError):
-                self._input.write(f"{json.dumps(message)}\n".encode())
-                self._input.flush()
+            self._conversation.send(f"{json.dumps(message)}\n".encode())
             if complaint := self.await_answer():
                 raise CtlError(f"the lock on {self.host.name} is lost: {complaint}")
 
     def await_answer(self) -> str:
         """Return nothing, or the last words of a guard that has ended."""
-        for line in self._output:
+        while line := self._conversation.receive():
             if line.strip() == guard.OK.encode():
                 return ""
             if line.strip() == guard.KEEPS_LEDGER.encode():
                 self.keeps_ledger = True
-            elif line.strip() and b"--help" not in line:
+            elif line.strip():
                 self._last_words = line.decode(errors="replace").strip()
-        return self._last_words
+        _, error = self._conversation.close()
+        return self._last_words or error or "the connection has ended"
 
     def guard(self, service: str, swap: Swap | None) -> None:
         """Have the host revert a swap if this run dies; with None, no longer."""
@@ -68,13 +66,9 @@ class Lock:
             self.tell(swaps=[asdict(each) for each in self._swaps.values()])
 
     def show_life(self, until: threading.Event) -> None:
-        with contextlib.suppress(CtlError, ValueError):  # the release's next message finds it lost, or it is closed
+        with contextlib.suppress(CtlError):  # the release's next message finds it lost, or it is closed
             while not until.wait(SIGN_OF_LIFE_S):
                 self.tell()
-
-    def close(self) -> None:
-        with contextlib.suppress(BrokenPipeError):
-            self._input.close()
 
 
 @contextlib.contextmanager
@@ -82,7 +76,7 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
     """Raises Refused."""
     name, folder, run = lock_of(project), folder_of(project), secrets.token_hex(8)
     _await_free(host, name, project)
-    command = ["docker", "run", "--interactive", f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
+    command = [f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
     command += ["--network=none", "--userns=host", "--cap-drop=ALL", "--cap-add=DAC_OVERRIDE", "--log-driver=none"]
     command += [
         f"--label={RUN}={run}",
@@ -91,28 +85,17 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
         f"--volume={folder}:{folder}",
     ]
     command += ["--stop-signal=KILL", "--entrypoint=python", host.image, "-m", guard.__name__, folder]
-    with subprocess.Popen(
-        command,
-        env=host.engine.environ,
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        start_new_session=True,
-    ) as process:
-        lock, is_over = Lock(host, process), threading.Event()
+    with contextlib.closing(host.engine.run_attached(command, FREED_WITHIN_S)) as conversation:
+        lock, is_over = Lock(host, conversation), threading.Event()
+        if complaint := lock.await_answer():
+            raise _refusal(host, name, run, complaint)
+        if not lock.keeps_ledger:
+            say(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
         try:
-            if complaint := lock.await_answer():
-                raise _refusal(host, name, run, complaint)
-            if not lock.keeps_ledger:
-                say(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
             threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
             yield lock
         finally:
             is_over.set()
-            lock.close()
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(FREED_WITHIN_S)
-            process.kill()
 
 
 def _await_free(host: Host, name: str, project: str) -> None:

@@ -24,7 +24,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TextIO
 
 import docker
 
@@ -32,7 +32,7 @@ from rosterd_node.hosts.config import write_durably
 from rosterd_node.registrar.swap import Swap
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Iterable
 
 OK = "ok"
 KEEPS_LEDGER = "this guard keeps a ledger"
@@ -49,34 +49,34 @@ SILENCE_IN_SWAP_S = 12.0
 """The old version has to be back before the requests that wait for it give up."""
 
 
-def _serve(api: docker.APIClient, folder: Path) -> None:
+def _serve(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterable[bytes], output: TextIO) -> None:
     lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 
     def read() -> None:
-        for line in os.fdopen(sys.stdin.fileno(), "rb"):  # Python aborts at its end if a thread holds `sys.stdin`
+        for line in source:
             lines.put(line)
         lines.put(b"")
 
     threading.Thread(target=read, daemon=True).start()
-    print(KEEPS_LEDGER)  # noqa: T201
+    print(KEEPS_LEDGER, file=output)
     while True:
-        print(OK, flush=True)  # noqa: T201
+        print(OK, file=output, flush=True)
         try:
-            line = lines.get(timeout=SILENCE_IN_SWAP_S if _open_swaps() else SILENCE_S)
+            line = lines.get(timeout=SILENCE_IN_SWAP_S if _open_swaps(swaps_file) else SILENCE_S)
         except queue.Empty:
             return
         if not line.endswith(b"\n"):
             return
-        _obey(api, folder, json.loads(line))
+        _obey(api, folder, swaps_file, json.loads(line))
 
 
-def _obey(api: docker.APIClient, folder: Path, message: dict[str, Any]) -> None:
+def _obey(api: docker.APIClient, folder: Path, swaps_file: Path, message: dict[str, Any]) -> None:
     if "ledger" in message:  # first, so that it knows every release of the history
         write_durably(folder / LEDGER, message["ledger"])
     if "history" in message:
         write_durably(folder / HISTORY, message["history"])
     if "swaps" in message:
-        write_durably(OPEN_SWAPS, json.dumps(message["swaps"]))
+        write_durably(swaps_file, json.dumps(message["swaps"]))
     if "shipped" in message:
         _prune(api, folder / "shipped", message["shipped"])
 
@@ -88,10 +88,10 @@ def _prune(api: docker.APIClient, shipped: Path, kept: Collection[str]) -> None:
             shutil.rmtree(folder)
 
 
-def _open_swaps() -> list[Swap]:
-    if not OPEN_SWAPS.exists():
+def _open_swaps(swaps_file: Path) -> list[Swap]:
+    if not swaps_file.exists():
         return []
-    return [Swap(each["old"], each["new"]) for each in json.loads(OPEN_SWAPS.read_bytes())]
+    return [Swap(each["old"], each["new"]) for each in json.loads(swaps_file.read_bytes())]
 
 
 def _revert(api: docker.APIClient, swap: Swap) -> None:
@@ -103,19 +103,25 @@ def _revert(api: docker.APIClient, swap: Swap) -> None:
         time.sleep(1)
 
 
-def main() -> None:
+def keep_watch(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterable[bytes], output: TextIO) -> None:
     """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
-    api, folder = docker.from_env().api, Path(sys.argv[1])
-    if not OPEN_SWAPS.exists():
+    if not swaps_file.exists():
         try:
-            write_durably(OPEN_SWAPS, "[]")
+            write_durably(swaps_file, "[]")
             folder.chmod(0o700)
-            _serve(api, folder)
+            _serve(api, folder, swaps_file, source, output)
         except OSError as error:
-            print(f"cannot record the release ({error.strerror or error}): check that host's disk", flush=True)  # noqa: T201
+            cause = error.strerror or error
+            print(f"cannot record the release ({cause}): check that host's disk", file=output, flush=True)
     with ThreadPoolExecutor() as pool:
-        for swap in _open_swaps():
+        for swap in _open_swaps(swaps_file):
             pool.submit(_revert, api, swap)
+
+
+def main() -> None:
+    api = docker.from_env().api
+    source = os.fdopen(sys.stdin.fileno(), "rb")  # Python aborts at its end if a thread holds `sys.stdin`
+    keep_watch(api, Path(sys.argv[1]), OPEN_SWAPS, source, sys.stdout)
     api.remove_container(socket.gethostname(), force=True)
 
 
