@@ -1,0 +1,176 @@
+"""A machine with Docker, and the `Engine` through which one command reaches it."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from docker.errors import APIError
+
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.hosts import AGENT
+from rosterd_node.registrar import guard
+from tests.simulation.releases.docker import Docker
+from tests.simulation.releases.scheduler import Process, Queue
+
+REGISTRAR = "rosterd-registrar:latest"
+SLOW_CALLS = ("compose_create", "start", "stop", "load_image")
+CALL_S = 0.25
+
+
+class Machine:
+    """`retired` are the containers of which its agent tells the balancer."""
+
+    def __init__(self, name, root, scheduler):
+        self.name, self.scheduler, self.docker = name, scheduler, Docker(name, root, scheduler)
+        self.is_reachable, self.outages, self.system = True, 0, Process()
+        self.retired, self.balancer, self._guards = set(), None, {}
+        self.docker.build(REGISTRAR, "rosterd")
+        self.docker.start(self.docker.add(AGENT, REGISTRAR, policy="always").id)
+
+    def cut_off(self):
+        """Its containers go on."""
+        self.is_reachable = False
+        self.outages += 1
+
+    def power_off(self):
+        self.cut_off()
+        self.system.is_dead = True
+        self.docker.power_off()
+
+    def come_back(self):
+        self.is_reachable = True
+        if self.system.is_dead:
+            self.system = Process()
+            self.docker.boot()
+            for program in self._guards.values():
+                self.scheduler.spawn(program, self.system)
+
+    def run_guard(self, arguments, pipe):
+        def program():
+            guard.keep_watch(self.docker, folder, self.docker.root / container.id, pipe.lines(), pipe)
+            self.docker.remove_container(container.id, force=True)
+            del self._guards[container]
+            pipe.has_ended = True
+
+        options = [argument.split("=") for argument in arguments]
+        (name,) = (option[1] for option in options if option[0] == "--name")
+        labels = dict(option[1:] for option in options if option[0] == "--label")
+        folder = self.docker.path_of(arguments[-1])
+        folder.mkdir(parents=True, exist_ok=True)
+        container = self.docker.add(name, REGISTRAR, labels=labels, policy="always")
+        self.docker.start(container.id)
+        self._guards[container] = program
+        self.scheduler.spawn(program, self.system)
+
+
+class Link:
+    """Passes calls to a machine's Docker, until its next outage. `on_call` hears of each before it has any effect."""
+
+    def __init__(self, machine, on_call=lambda _call: None):
+        self.machine, self._on_call, self._outages = machine, on_call, machine.outages
+
+    @property
+    def is_broken(self):
+        return self.machine.outages != self._outages
+
+    def announce(self, call):
+        self.machine.scheduler.check_signals()
+        self._on_call(call)
+        self.machine.scheduler.check_signals()
+
+    def use(self, call):
+        self.announce(call)
+        if self.is_broken:
+            error = ConnectionError("no route to host")
+            error.add_note(self.machine.name)
+            raise error
+
+    def __getattr__(self, name):
+        return partial(self._call, name)
+
+    def _call(self, name, /, *arguments, **options):
+        self.use(name)
+        result = getattr(self.machine.docker, name)(*arguments, **options)
+        if name in SLOW_CALLS:
+            self.machine.scheduler.sleep(CALL_S)
+        return result
+
+
+class Pipe:
+    """A `Conversation`, whose program has `lines` and `write`. If the link breaks, the program hears nothing more."""
+
+    def __init__(self, link, end_within_s=0):
+        self._link, self._scheduler, self._end_within_s = link, link.machine.scheduler, end_within_s
+        self._client = self._scheduler.current.process
+        self._input, self._output, self._is_closed = Queue(self._scheduler), "", False
+        self.has_ended = False
+
+    def send(self, line):
+        self._link.announce("send" if line.strip() != b"{}" else "sign_of_life")
+        if not self._is_over():
+            self._input.put(line)
+
+    def receive(self):
+        self._scheduler.wait(lambda: "\n" in self._output or self._is_over())
+        line, end, self._output = self._output.partition("\n")
+        return (line + end).encode()
+
+    def close(self):
+        self._is_closed = True
+        self._scheduler.wait(lambda: self.has_ended or self._link.is_broken, self._end_within_s)
+        return int(self._link.is_broken), ""
+
+    def lines(self):
+        def is_at_end():
+            return (self._is_closed or self._client.is_dead) and not self._link.is_broken
+
+        while self._scheduler.wait(lambda: self._input.items or is_at_end()) and self._input.items:
+            yield self._input.get()
+
+    def write(self, text):
+        if not self._link.is_broken:
+            self._output += text
+
+    def flush(self):
+        pass
+
+    def _is_over(self):
+        return self.has_ended or self._is_closed or self._link.is_broken
+
+
+class FakeEngine(Engine):
+    """Its `api` is a `Link`. These are the methods that would start a program."""
+
+    def create(self, document, service, total):
+        self.api.compose_create(document, service, total)
+
+    def save(self, image, file):
+        file.write(self.api.save(image))
+        file.flush()
+
+    def execute(self, _container, command):
+        self.api.use("execute")
+        match command:
+            case ["python", "-m", "rosterd_node.hosts.retire", *ids]:
+                self.api.machine.retired.update(ids)
+                return 0, "", ""
+            case ["rosterd", "status", "--json"]:
+                return 0, json.dumps(self.api.machine.balancer.status()), ""
+            case ["rosterd", "members", "--json"]:
+                return 0, json.dumps(self.api.machine.balancer.members()), ""
+        raise NotImplementedError(command)
+
+    def converse(self, _container, _command):
+        pipe, machine = Pipe(self.api), self.api.machine
+        machine.scheduler.spawn(partial(machine.balancer.serve, pipe), machine.system)
+        return pipe
+
+    def run_attached(self, arguments, end_within_s):
+        pipe = Pipe(self.api, end_within_s)
+        try:
+            self.api.use("run")
+            self.api.machine.run_guard(arguments, pipe)
+        except (APIError, ConnectionError):
+            pipe.has_ended = True
+        return pipe

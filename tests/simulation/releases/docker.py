@@ -1,0 +1,365 @@
+"""One host's Docker, with those calls of the SDK's `APIClient` that a release makes. Its files lie below `root`."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import io
+import json
+import math
+import tarfile
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from enum import StrEnum
+from itertools import count
+
+from docker.errors import APIError, NotFound
+from requests import Response
+
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.engine import files_in
+from rosterd_ctl.remote.running import PROJECT, SERVICE
+
+LIFE_S = 2.0
+"""How long a program runs that ends by itself, and how long Docker waits before it starts it again."""
+
+
+class Behaviour(StrEnum):
+    RUNS = "runs"
+    COMPLETES = "completes"
+    CRASHES = "crashes"
+    FAILS_CHECKS = "fails its checks"
+    FAILS_REQUESTS = "fails requests"
+
+
+@dataclass(eq=False)
+class Container:
+    """`mounts` has a volume or a path for each target, and whether it may be written."""
+
+    id: str
+    name: str
+    image: dict
+    labels: dict = field(default_factory=dict)
+    mounts: dict = field(default_factory=dict)
+    environment: dict = field(default_factory=dict)
+    policy: str = "no"
+    command: str = ""
+    behaviour: Behaviour = Behaviour.RUNS
+    status: str = "created"
+    exit_code: int = 0
+    restarts: int = 0
+    started_at: float = 0.0
+    changes_at: float = math.inf
+    is_stopped_by_hand: bool = False
+
+    @property
+    def service(self):
+        return self.labels.get(SERVICE, "")
+
+    @property
+    def version(self):
+        return self.image["Version"]
+
+    @property
+    def is_running(self):
+        return self.status in ("running", "restarting")
+
+    def run(self, now):
+        ends = self.behaviour in (Behaviour.COMPLETES, Behaviour.CRASHES)
+        self.status, self.exit_code, self.started_at = "running", 0, now
+        self.changes_at = now + LIFE_S if ends else math.inf
+
+    def end(self, exit_code):
+        self.status, self.exit_code, self.changes_at = "exited", exit_code, math.inf
+
+    def catch_up(self, now):
+        while (moment := self.changes_at) <= now:
+            if self.status == "restarting":
+                self.run(moment)
+                continue
+            self.end(int(self.behaviour is Behaviour.CRASHES))
+            if self.policy != "no":
+                self.status, self.changes_at = "restarting", moment + LIFE_S
+                self.restarts += 1
+
+    def described_mounts(self):
+        described = []
+        for target, (source, is_writable) in self.mounts.items():
+            kind = "bind" if source.startswith("/") else "volume"
+            described.append({"Type": kind, "Name": source, "Source": source, "Destination": target, "RW": is_writable})
+        return described
+
+
+class Docker:
+    """`broken` has the commands that crash in every version. `on_start` is called with each container that starts."""
+
+    def __init__(self, name, root, scheduler):
+        self.name, self.root, self._scheduler = name, root, scheduler
+        self.broken, self.on_start = set(), lambda _container: None
+        self._containers, self._images, self._tags, self._volumes, self._numbers = {}, {}, {}, {}, count()
+
+    # --- what a test does and sees ---------------------------------------------------------------------------------
+
+    def all(self):
+        for container in self._containers.values():
+            container.catch_up(self._scheduler.now)
+        return list(self._containers.values())
+
+    def running(self, service):
+        return [container for container in self.all() if container.service == service and container.is_running]
+
+    def path_of(self, source):
+        """Return where a volume or a path of this host really lies."""
+        return self.root / source.lstrip("/") if source.startswith("/") else self._volumes[source]
+
+    def build(self, name, version, behaviours=()):
+        """`behaviours` are by the first word of a command. Return the image as it is inspected."""
+        digest = f"sha256:{hashlib.sha256(version.encode()).hexdigest()}"
+        image = {"Id": digest, "Config": {}, "RootFS": {"Layers": [digest]}, "Architecture": "amd64"}
+        self._images[digest] = image | {"Version": version, "Behaviours": dict(behaviours)}
+        self._tags[name] = digest
+        return self._images[digest]
+
+    def add(self, name, image, **fields):
+        if any(container.name == name for container in self.all()):
+            raise _error(409, f"the name {name} is in use")
+        container = Container(self._new_id(), name, self.inspect_image(image), **fields)
+        self._containers[container.id] = container
+        return container
+
+    def power_off(self):
+        for container in self.all():
+            if container.is_running:
+                container.end(255)
+
+    def boot(self):
+        for container in self.all():
+            is_wanted = container.policy == "unless-stopped" and not container.is_stopped_by_hand
+            if container.status == "exited" and (is_wanted or container.policy == "always"):
+                self.start(container.id)
+
+    # --- the command `docker` --------------------------------------------------------------------------------------
+
+    def compose_create(self, document, service, total):
+        project, definition = document["name"], document["services"][service]
+        for volume in document["volumes"].values():
+            if volume.get("external") and volume["name"] not in self._volumes:
+                raise CtlError(f"Compose cannot create {service}: external volume {volume['name']} not found")
+        if definition["image"] not in self._tags:
+            raise CtlError(f"Compose cannot create {service}: no such image")
+        labels = {PROJECT: project, SERVICE: service, "com.docker.compose.oneoff": "False"}
+        present = [container for container in self.all() if labels.items() <= container.labels.items()]
+        last = max((int(container.labels[_NUMBER]) for container in present), default=0)
+        for number in range(last + 1, last + 1 + total - len(present)):
+            self.add(
+                f"{project}-{service}-{number}",
+                definition["image"],
+                labels=definition.get("labels", {}) | labels | {_NUMBER: str(number)},
+                mounts={mount["target"]: self._mount(document, mount) for mount in definition.get("volumes", ())},
+                environment=definition.get("environment", {}),
+                policy=definition.get("restart", "no"),
+                command=definition.get("command", [service])[0],
+            )
+
+    def _mount(self, document, mount):
+        source = mount.get("source")
+        if mount["type"] == "volume":
+            source = document["volumes"][source]["name"] if source else self._new_id()
+            self._volumes.setdefault(source, self.root / "volumes" / self._new_id())
+        return source, not mount.get("read_only")
+
+    def save(self, name):
+        manifest = [{"Config": "image.json", "RepoTags": [name], "Layers": []}]
+        files = {"manifest.json": manifest, "image.json": self.inspect_image(name), "index.json": {}}
+        return archive_of({path: json.dumps(content).encode() for path, content in files.items()})
+
+    # --- containers ------------------------------------------------------------------------------------------------
+
+    def containers(self, *, all, filters=None):  # noqa: A002  the SDK's name
+        return [
+            {
+                "Id": container.id,
+                "Names": [f"/{container.name}"],
+                "Labels": container.labels,
+                "State": container.status,
+                "Ports": [],
+                "Mounts": container.described_mounts(),
+            }
+            for container in reversed(self._matching(filters))
+            if all or container.is_running
+        ]
+
+    def inspect_container(self, reference):
+        container = self._find(reference)
+        environment = [f"{name}={value}" for name, value in container.environment.items()]
+        return {
+            "Id": container.id,
+            "Name": f"/{container.name}",
+            "Image": container.image["Id"],
+            "RestartCount": container.restarts,
+            "Config": {"Labels": container.labels, "Env": environment},
+            "HostConfig": {"RestartPolicy": {"Name": container.policy, "MaximumRetryCount": 0}},
+            "Mounts": container.described_mounts(),
+            "State": {
+                "Status": container.status,
+                "Running": container.is_running,
+                "ExitCode": container.exit_code,
+                "StartedAt": _stamp(container.started_at),
+            },
+        }
+
+    def create_host_config(self, **options):
+        return options
+
+    def create_container(self, image, host_config):
+        for mount in host_config.get("mounts", ()):
+            if not self.path_of(mount["Source"]).exists():
+                raise _error(400, "bind source path does not exist")
+        return {"Id": self.add(self._new_id(), image).id}
+
+    def start(self, reference):
+        container = self._find(reference)
+        if container.is_running:
+            return
+        for source, _ in container.mounts.values():
+            with contextlib.suppress(FileExistsError):
+                self.path_of(source).mkdir(parents=True)
+        container.behaviour = Behaviour(container.image["Behaviours"].get(container.command, Behaviour.RUNS))
+        if container.command in self.broken:
+            container.behaviour = Behaviour.CRASHES
+        container.restarts, container.is_stopped_by_hand = 0, False
+        container.run(self._scheduler.now)
+        self.on_start(container)
+
+    def stop(self, reference, **_options):
+        container = self._find(reference)
+        if container.is_running:
+            container.is_stopped_by_hand = True
+            container.end(container.exit_code)
+
+    def update_container(self, reference, restart_policy):
+        self._find(reference).policy = restart_policy["Name"]
+
+    def rename(self, reference, name):
+        self._find(reference).name = name
+
+    def remove_container(self, reference, *, force=False):
+        container = self._find(reference)
+        if container.is_running and not force:
+            raise _error(409, "it is running")
+        del self._containers[container.id]
+
+    def logs(self, reference, *, timestamps=False, **_options):
+        container = self._find(reference)
+        stamp = f"{_stamp(container.started_at)} " if timestamps else ""
+        return f"{stamp}this is {container.version}\n".encode()
+
+    def get_archive(self, window, path):
+        self._find(window)
+        file = self.path_of(path)
+        if not file.is_file():
+            raise _error(404, f"no such file: {path}")
+        return [archive_of({file.name: file.read_bytes()})], {}
+
+    def put_archive(self, window, folder, archive):
+        self._find(window)
+        self.path_of(folder).mkdir(parents=True, exist_ok=True)
+        for name, content in files_in(archive).items():
+            self.path_of(f"{folder}/{name}").write_bytes(content)
+
+    def prune_containers(self, filters=None):
+        for container in self._matching(filters):
+            if not container.is_running:
+                del self._containers[container.id]
+
+    def _matching(self, filters):
+        labels = {tuple(label.split("=", 1)) for label in (filters or {}).get("label", ())}
+        return [container for container in self.all() if labels <= container.labels.items()]
+
+    def _find(self, reference):
+        for container in self.all():
+            if container.name == reference or container.id.startswith(reference):
+                return container
+        raise _error(404, f"No such container: {reference}")
+
+    # --- images ----------------------------------------------------------------------------------------------------
+
+    def images(self, name=""):
+        listed = [{"Id": image, "RepoTags": self._names_of(image)} for image in self._images]
+        return [image for image in listed if not name or any(tag.startswith(f"{name}:") for tag in image["RepoTags"])]
+
+    def inspect_image(self, reference):
+        if image := self._images.get(self._tags.get(reference, reference)):
+            return image
+        raise _error(404, f"No such image: {reference}")
+
+    def tag(self, reference, repository, tag, **_options):
+        self._tags[f"{repository}:{tag or 'latest'}"] = self.inspect_image(reference)["Id"]
+
+    def remove_image(self, name):
+        image = self.inspect_image(name)["Id"]
+        if self._names_of(image) == [name]:
+            if self._is_used(image):
+                raise _error(409, "a container uses it")
+            del self._images[image]
+        del self._tags[name]
+
+    def load_image(self, chunks, **_options):
+        files = files_in(b"".join(chunks))
+        image, (manifest,) = json.loads(files["image.json"]), json.loads(files["manifest.json"])
+        self._images[image["Id"]] = image
+        self._tags[manifest["RepoTags"][0]] = image["Id"]
+        return []
+
+    def prune_images(self, _filters=None):
+        """As `docker image prune --all`, which leaves an image that is in use only its last name."""
+        for name in sorted(self._tags):
+            with contextlib.suppress(APIError):
+                self.remove_image(name)
+
+    def _names_of(self, image):
+        return [name for name, tagged in self._tags.items() if tagged == image]
+
+    def _is_used(self, image):
+        return any(container.image["Id"] == image for container in self.all())
+
+    # --- the rest --------------------------------------------------------------------------------------------------
+
+    def volumes(self):
+        return {"Volumes": [{"Name": name, "Driver": "local", "Options": None} for name in self._volumes]}
+
+    def prune_volumes(self, _filters=None):
+        used = {source for container in self.all() for source, _ in container.mounts.values()}
+        self._volumes = {name: folder for name, folder in self._volumes.items() if name in used}
+
+    def networks(self):
+        return []
+
+    def info(self):
+        return {"SystemTime": _stamp(self._scheduler.now)}
+
+    def _new_id(self):
+        return hashlib.sha256(f"{self.name} {next(self._numbers)}".encode()).hexdigest()
+
+
+_NUMBER = "com.docker.compose.container-number"
+
+
+def archive_of(files):
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            tar.addfile(entry, io.BytesIO(content))
+    return archive.getvalue()
+
+
+def _stamp(moment):
+    return datetime.fromtimestamp(moment, UTC).isoformat()
+
+
+def _error(status, explanation):
+    response = Response()
+    response.status_code = status
+    return (NotFound if status == 404 else APIError)(explanation, response, explanation)

@@ -1,0 +1,222 @@
+"""The project `shop` on a laptop, and the hosts web1 and web2. web1 has the balancer and the database."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import dataclass
+from itertools import count
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.project.model import COMPLETED, Image
+from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release.history import History, newest
+from rosterd_ctl.release.plan import Request
+from rosterd_ctl.release.releaser import Options, Releaser
+from rosterd_ctl.release.stored import history_in
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_ctl.remote.images import fingerprint_of
+from rosterd_ctl.remote.running import folder_of
+from rosterd_node.deploy_protocol import Judging
+from rosterd_node.registrar.guard import HISTORY
+from tests.simulation.releases.balancer import Balancer
+from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link, Machine
+from tests.simulation.releases.docker import Behaviour
+from tests.simulation.releases.scheduler import Process, Scheduler
+
+PROJECT = "shop"
+MAX_COMMAND_S = 900
+MAX_CALLS = 100_000
+CHANGES = ("compose_create", "start", "stop", "update_container", "remove_container", "load_image", "run", "send")
+
+NAMED_VOLUME = {"type": "volume", "source": "db", "target": "/data"}
+ANONYMOUS_VOLUME = {"type": "volume", "target": "/data"}
+FOLDER = {"type": "bind", "source": "./data", "target": "/data"}
+UPLOADS = {"type": "volume", "source": "uploads", "target": "/uploads"}
+
+
+def worker():
+    return {"image": "app", "restart": "unless-stopped", "depends_on": {"migrate": {"condition": COMPLETED}}}
+
+
+def site(name):
+    return worker() | {"labels": {"rosterd.hosts": f"{name}.example.org"}}
+
+
+@dataclass(eq=False)
+class Command(Process):
+    """One run of rosterctl. It has no `exit_code` if it was killed. `steps` counts its calls that change a host."""
+
+    output: str = ""
+    exit_code: int | None = None
+    steps: int = 0
+    calls: int = 0
+
+    @property
+    def last_line(self):
+        return self.output.rstrip().rpartition("\n")[2]
+
+    def write(self, text):
+        if not self.is_dead:
+            self.output += text
+
+    def flush(self):
+        pass
+
+
+@dataclass
+class Accident:
+    """It happens before a call to a host: the first after this text is printed, or the step with this number."""
+
+    at: str | int
+    happen: Callable[[], object]
+    has_happened: bool = False
+
+    def is_due(self, command):
+        if self.has_happened:
+            return False
+        return self.at in command.output if isinstance(self.at, str) else command.steps >= self.at
+
+
+class World:
+    """A test edits `services` and `hosts` as it would the Compose file. Close it at the end."""
+
+    def __init__(self, folder):
+        self.scheduler, self._folder = Scheduler(), folder
+        self.laptop, self.web1, self.web2 = (
+            Machine(name, folder / name, self.scheduler) for name in ("laptop", "web1", "web2")
+        )
+        self.machines = {"web1": self.web1, "web2": self.web2}
+        self.balancer = self.web1.balancer = Balancer(self.web1, [self.web1, self.web2])
+        self.web1.docker.start(self.web1.docker.add(BALANCER, REGISTRAR, policy="always").id)
+        self.hosts = ["web1", "web2"]
+        on_web1 = {"x-rosterd": {"hosts": ["web1"]}}
+        self.services = {
+            "db": {"image": "db", "restart": "unless-stopped", "volumes": [NAMED_VOLUME], **on_web1},
+            "migrate": {"image": "app", "depends_on": {"db": {"condition": "service_started"}}, **on_web1},
+            "web": site("web"),
+            "worker": worker(),
+        }
+        self.images, self.versions, self._builds = {}, {}, {}
+        self.command = Command()
+        self.build("db")
+        self.build()
+
+    def close(self):
+        self.scheduler.close()
+
+    # --- what the user does ----------------------------------------------------------------------------------------
+
+    def build(self, image="app", **behaviours):
+        """Build the next version, such as `app2`, in which these services behave in another way."""
+        version = f"{image}{next(self._builds.setdefault(image, count(1)))}"
+        behaviours = {"migrate": Behaviour.COMPLETES} | behaviours
+        self.images[image] = self.laptop.docker.build(f"{image}:latest", version, behaviours)
+        self.versions[fingerprint_of(self.images[image])] = version
+        return version
+
+    def deploy(self, *named, accidents=(), watch_s=None, **options):
+        def release(releaser):
+            project, archives = self._read_checkout()
+            releaser.supplies.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
+            releaser.supplies.archives.update(archives)
+            releaser.open()
+            releaser.release(Request(project, self.hosts, named), "commit")
+
+        return self._run(release, Options(Judging(wait_s=20, watch_s=watch_s), yes=True, **options), accidents)
+
+    def roll_back(self, number=None, *, accidents=(), **options):
+        options = Options(Judging(wait_s=20, is_rollback=True), yes=True, **options)
+        return self._run(lambda releaser: releaser.roll_back(number), options, accidents)
+
+    def wait(self, seconds):
+        self.scheduler.run_until(lambda: False, seconds)
+
+    def kill(self):
+        self.command.is_dead = True
+
+    def cancel(self):
+        self.command.has_signal = True
+
+    def prune(self, *, volumes=False):
+        """`docker system prune --all` on each host."""
+        for machine in self.reachable:
+            machine.docker.prune_containers()
+            machine.docker.prune_images()
+            if volumes:
+                machine.docker.prune_volumes()
+
+    # --- the truth -------------------------------------------------------------------------------------------------
+
+    @property
+    def reachable(self):
+        return [machine for machine in self.machines.values() if machine.is_reachable]
+
+    def running(self, service):
+        """Return the version of each running container on the hosts in reach."""
+        return sorted(container.version for machine in self.reachable for container in machine.docker.running(service))
+
+    def served(self, service="web"):
+        """Return the versions that get a site's requests."""
+        return {member.container.version for member in self.balancer.serving(f"{PROJECT}/{service}")}
+
+    def history(self):
+        files = [machine.docker.path_of(f"{folder_of(PROJECT)}/{HISTORY}") for machine in self.reachable]
+        return newest([History(), *(history_in(file.read_bytes(), "") for file in files if file.exists())])
+
+    # --- one command -----------------------------------------------------------------------------------------------
+
+    def _read_checkout(self):
+        volumes = {key: {"name": f"{PROJECT}_{key}"} for key in ("db", "uploads")}
+        written = {"name": PROJECT, "services": self.services, "volumes": volumes}
+        config, images = deepcopy(written), {}
+        for name, service in config["services"].items():
+            image = service["image"]
+            images[name] = Image(image, fingerprint_of(self.images[image]), (8000,), is_built=image != "db")
+            for mount in service.get("volumes", ()):
+                if mount["type"] == "bind":
+                    mount["source"] = str(self._folder / mount["source"])
+        sources = Sources(config, written, str)
+        return project_of(config, images, sources.mounts), sources.archives
+
+    def _run(self, action, options, accidents):
+        def on_call(call):
+            command.calls += 1
+            command.steps += call in CHANGES
+            assert command.calls < MAX_CALLS, f"it is in a loop:\n{command.output[-2000:]}"
+            for accident in accidents:
+                if accident.is_due(command):
+                    accident.has_happened = True
+                    accident.happen()
+
+        def reach(urls):
+            return [self._connect(self.machines[url], on_call) for url in urls]
+
+        def main():
+            local = FakeEngine(Link(self.laptop), {})
+            try:
+                action(Releaser(Targets(PROJECT, self.hosts), "ann", options, reach, lambda: local))
+                exit_code = 0
+            except (KeyboardInterrupt, *FAILURES) as error:
+                command.write(f"{cause_of(error)}\n")
+                exit_code = getattr(error, "exit_code", 1)
+            if not command.is_dead:
+                command.exit_code, command.is_dead = exit_code, True
+
+        command = self.command = Command()
+        task = self.scheduler.spawn(main, command, is_main=True)
+        with contextlib.redirect_stdout(command), contextlib.redirect_stderr(command):
+            self.scheduler.run_until(lambda: task.is_done, MAX_COMMAND_S)
+            assert task.is_done, f"it does not end:\n{command.output}"
+            self.wait(0.125)  # for its other threads to end
+        return command
+
+    def _connect(self, machine, on_call):
+        if not machine.is_reachable:
+            raise Refused(f"Docker does not respond at {machine.name}")
+        engine, settings = FakeEngine(Link(machine, on_call), {}), "/etc/rosterd" if machine.balancer else ""
+        return Host(machine.name, engine, machine.name, f"192.0.2.{machine.name[-1]}", settings, REGISTRAR)

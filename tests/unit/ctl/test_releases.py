@@ -1,0 +1,148 @@
+"""Whole releases on simulated hosts: what a command reports is what runs, and the way back works."""
+
+from contextlib import closing
+
+import pytest
+
+from rosterd_ctl.release.history import Outcome
+from tests.simulation.releases.docker import Behaviour
+from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World
+
+SWITCHED = "the new version gets all requests"
+
+
+@pytest.fixture
+def empty(tmp_path):
+    with closing(World(tmp_path)) as world:
+        yield world
+
+
+@pytest.fixture
+def world(empty):
+    """`app1` runs."""
+    ends(empty.deploy(), 0)
+    return empty
+
+
+def ends(command, exit_code, *words):
+    assert command.exit_code == exit_code, command.output
+    for word in words:
+        assert word in command.last_line, command.output
+    return command
+
+
+def release(world):
+    world.build()
+    ends(world.deploy(), 0)
+
+
+def test_a_host_that_returns_after_a_hotfix_gets_no_request(empty):
+    world = empty
+    world.hosts = ["web2", "web1"]
+    ends(world.deploy(), 0)
+    world.web2.power_off()
+    world.hosts = ["web1"]
+    release(world)
+    world.web2.come_back()
+    world.wait(5)
+    assert (world.served(), world.running("worker")) == ({"app2"}, ["app1", "app2"])
+    assert "shop-worker-1 on web2" in ends(world.deploy(), 0).output
+    assert world.running("web") == world.running("worker") == ["app2"]
+
+
+@pytest.mark.parametrize("moment", ["web: switch", SWITCHED, "worker: watching", "draining"])
+def test_a_rollback_that_has_died_reaches_its_target_when_it_is_repeated(world, moment):
+    release(world)
+    ends(world.roll_back(accidents=[Accident(moment, world.kill)]), None)
+    ends(world.roll_back(), 0)
+    assert (world.served(), world.running("worker")) == ({"app1"}, ["app1"])
+    ends(world.roll_back(), 0)
+    assert world.served() == {"app2"}
+
+
+def test_a_rollback_takes_the_site_back_while_the_worker_crashes_in_both_versions(world):
+    release(world)
+    world.web1.docker.broken.add("worker")
+    ends(world.roll_back(), 1, "rosterctl logs worker")
+    assert world.served() == {"app1"}
+    assert world.history().releases[-1].outcome is Outcome.PARTIAL
+
+
+def test_the_old_version_runs_after_a_prune_during_a_bad_release(empty):
+    world = empty
+    world.services["web"]["volumes"] = [UPLOADS]
+    ends(world.deploy(), 0)
+    (pruned,) = world.web1.docker.running("web")
+    world.build(web=Behaviour.FAILS_REQUESTS)
+    ends(world.deploy(accidents=[Accident(SWITCHED, world.prune)]), 1, "undone")
+    assert world.served() == {"app1"}
+    assert pruned not in world.web1.docker.all()
+
+
+def test_a_rollback_sends_an_image_that_the_hosts_have_lost(world):
+    release(world)
+    world.prune()
+    assert "sending" in ends(world.roll_back(), 0).output
+    assert world.served() == {"app1"}
+
+
+def test_a_dry_run_refuses_a_rollback_whose_image_is_lost_everywhere(world):
+    release(world)
+    world.prune()
+    world.laptop.docker.prune_images()
+    ends(world.roll_back(is_dry_run=True), 2, "image")
+
+
+def test_a_database_that_compose_has_put_on_another_folder_is_named(empty):
+    world, docker = empty, empty.web1.docker
+    world.services["db"]["volumes"] = [FOLDER]
+    ends(world.deploy(), 0)
+    docker.tag(docker.running("db")[0].image["Id"], "db", "latest")
+    docker.remove_container("shop-db-1", force=True)
+    database = {"image": "db:latest", "volumes": [FOLDER | {"source": "/home/ann/data"}]}
+    docker.compose_create({"name": "shop", "services": {"db": database}, "volumes": {}}, "db", 1)
+    docker.start("shop-db-1")
+    ends(world.deploy(), 2, "/home/ann/data", "/projects/shop/data/data", "docker rm --force shop-db-1")
+    docker.remove_container("shop-db-1", force=True)
+    ends(world.deploy(), 0)
+    assert docker.running("db")[0].mounts["/data"][0].endswith("/projects/shop/data/data")
+
+
+@pytest.mark.parametrize("volume", [NAMED_VOLUME, ANONYMOUS_VOLUME], ids=["named", "anonymous"])
+def test_a_volume_that_is_gone_is_created_anew_only_on_request(empty, volume):
+    world = empty
+    world.services["db"]["volumes"] = [volume]
+    ends(world.deploy(), 0)
+    world.web1.docker.stop("shop-db-1")
+    world.prune(volumes=True)
+    ends(world.deploy(), 2, "--new-data")
+    ends(world.deploy(allows_new_data=True), 0)
+    assert world.running("db") == ["db1"]
+
+
+def test_a_migration_that_hangs_outlasts_a_cancel_and_a_rollback(world):
+    release(world)
+    world.build(migrate=Behaviour.RUNS)
+    ends(world.deploy(accidents=[Accident("migrate | this is app3", world.cancel)]), 1, "stop shop-migrate-")
+    ends(world.roll_back(), 0)
+    assert (world.served(), world.running("migrate")) == ({"app1"}, ["app3"])
+
+
+def test_a_cancelled_job_switches_back_before_it_is_killed(world):
+    world.build()
+    accidents = [Accident("worker: watching", world.cancel), Accident("web: interrupted", world.kill)]
+    ends(world.deploy(accidents=accidents), None)
+    assert (world.served(), world.running("worker")) == ({"app1"}, ["app1"])
+
+
+def test_a_host_that_cannot_record_the_release_is_named(world):
+    world.web2.docker.path_of("/var/lib/rosterctl/projects/shop/.ledger.json.new").symlink_to("/dev/full")
+    world.build()
+    ends(world.deploy(), 1, "web2", "No space left")
+    assert world.served() == {"app1"}
+
+
+def test_the_plan_says_that_a_drain_ends(world):
+    world.balancer.drained.update(world.web2.docker.running("web"))
+    world.build()
+    assert "web is drained on web2" in ends(world.deploy(is_dry_run=True), 0).output
