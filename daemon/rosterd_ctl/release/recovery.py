@@ -8,6 +8,7 @@ from rosterd_ctl.console import say
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.history import Outcome
 from rosterd_ctl.release.journal import Journal
+from rosterd_ctl.release.proxies import proxies_following
 from rosterd_ctl.release.settlement import Ending, Settlement
 from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.switch import Run, Switch
@@ -18,6 +19,11 @@ def recover(run: Run, journal: Journal, supplies: Supplies) -> Ending:
 
     The exception is a rollback that has switched a site: undoing that would give visitors the bad version again.
     """
+    with proxies_following(run, journal.history, is_recovery=True):
+        return _end_release(run, journal, supplies)
+
+
+def _end_release(run: Run, journal: Journal, supplies: Supplies) -> Ending:
     release = journal.release
     say(f"clearing up release {release.number}, which {release.person} has left")
     is_rollback = release.rollback_to is not None

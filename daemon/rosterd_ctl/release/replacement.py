@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -26,69 +27,97 @@ MAX_RETRIES: Final = 8
 class Replacement:
     def __init__(self, project: str, step: Step, locks: Sequence[Lock]) -> None:
         self.project, self.step, self.name, self._locks = project, step, step.service.name, locks
-        self._swaps: dict[Lock, Swap] = {}
+        self.swaps: dict[Lock, Swap] = {}
         self._is_swapped = False
         self.is_committed = False
+        self.has_shown_log = False
         self.started_at: float | None = None
 
     @property
+    def parts(self) -> Sequence[Replacement]:
+        """What is swapped together, in the order in which it starts."""
+        return [self]
+
+    @property
     def has_old(self) -> bool:
-        return any(swap.old for swap in self._swaps.values())
+        return any(swap.old for swap in self.swaps.values())
 
     def involves(self, container: Container) -> bool:
         """Return whether a container is an old one, or a new one that has been started."""
-        if any(container.id in swap.old for swap in self._swaps.values()):
+        if any(container.id in swap.old for swap in self.swaps.values()):
             return self._is_swapped
-        return self.started_at is not None and any(container.id in swap.new for swap in self._swaps.values())
+        return self.started_at is not None and any(container.id in swap.new for swap in self.swaps.values())
 
     def create(self, documents: Mapping[str, Document]) -> None:
         """Create the new containers, without starting them."""
 
         def create_on(lock: Lock) -> Swap:
             host, new = lock.host, []
-            old = [container.id for container in host.containers(self.project, self.name) if container.is_running]
+            old = self._running(host, self.name)
             if count := self.step.replicas.get(host.name):
                 new = [container.id for container in host.create(documents[host.name], self.name, count)]
             return Swap.of(host.engine.api, old, new)
 
-        self._swaps = dict(zip(self._locks, in_parallel(create_on, self._locks), strict=True))
+        self.swaps = dict(zip(self._locks, in_parallel(create_on, self._locks), strict=True))
+
+    def _running(self, host: Host, service: str) -> list[str]:
+        return [container.id for container in host.containers(self.project, service) if container.is_running]
 
     def adopt_stopped(self) -> None:
         """Take the service's stopped containers for the new ones."""
         for lock in self._locks:
             containers = [each for each in lock.host.containers(self.project, self.name) if each.status != "created"]
             running_first = sorted(containers, key=lambda each: not each.is_running)
-            self._swaps[lock] = Swap(
+            self.swaps[lock] = Swap(
                 {}, [each.id for each in running_first[: self.step.replicas.get(lock.host.name, 0)]]
             )
 
     def start(self) -> None:
         """Start the new containers beside the old ones."""
         self.started_at = time.monotonic()
-        in_parallel(lambda lock: self._swaps[lock].start_new(lock.host.engine.api), self._locks)
+        in_parallel(lambda lock: self.swaps[lock].start_new(lock.host.engine.api), self._locks)
 
     def swap(self) -> None:
         """Stop the old containers on all hosts, and then start the new ones."""
         self._is_swapped = True
-        in_parallel(lambda lock: lock.guard(self.name, self._swaps[lock]), self._locks)
-        in_parallel(lambda lock: self._swaps[lock].stop_old(lock.host.engine.api), self._locks)
+        in_parallel(lambda lock: lock.guard(self.name, self._for_guard(lock)), self._locks)
+        for part in reversed(self.parts):
+            part.stop_old()
         self.start()
+
+    def stop_old(self) -> None:
+        in_parallel(lambda lock: self.swaps[lock].stop_old(lock.host.engine.api), self._locks)
+
+    def _whole(self, lock: Lock) -> Swap:
+        return functools.reduce(Swap.then, (part.swaps[lock] for part in self.parts))
+
+    def _for_guard(self, lock: Lock) -> Swap:
+        """A guard keeps an order only within one swap. It restarts the proxies at the end, for the new address."""
+        whole = self._whole(lock)
+        if not whole.old:
+            return whole
+        names = sorted({name for part in self.parts for name in part.step.proxies})
+        proxies = (container for name in names for container in self._running(lock.host, name))
+        return whole.then(Swap.of(lock.host.engine.api, proxies, ()))
 
     def revert(self) -> None:
         """Take a swap back. On a host that is out of reach, its guard does that."""
 
         def remove_new(lock: Lock) -> None:
             with contextlib.suppress(*FAILURES):
-                self._swaps[lock].remove_new(lock.host.engine.api)
+                self._whole(lock).remove_new(lock.host.engine.api)
 
         def start_old(lock: Lock) -> None:
-            self._swaps[lock].revert(lock.host.engine.api)
+            self._start_old(lock)
             lock.guard(self.name, None)
 
         if self._is_swapped:
             self._is_swapped = False
             in_parallel(remove_new, self._locks)
             in_parallel(start_old, self._locks)
+
+    def _start_old(self, lock: Lock) -> None:
+        self.swaps[lock].revert(lock.host.engine.api)
 
     def commit(self) -> None:
         """Let a swap stand, whatever becomes of this run."""
@@ -126,10 +155,14 @@ class Replacement:
 
     def new(self) -> list[tuple[Host, Container]]:
         found: list[tuple[Host, Container]] = []
-        for lock, swap in self._swaps.items():
+        for lock, swap in self.swaps.items():
             found += ((lock.host, container_in(lock.host.engine.api.inspect_container(each))) for each in swap.new)
         return found
 
-    def _failure(self, host: Host, container: Container, what: str) -> CtlError:
+    def show_log(self, host: Host, container: Container) -> None:
+        self.has_shown_log = True
         say(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}")
+
+    def _failure(self, host: Host, container: Container, what: str) -> CtlError:
+        self.show_log(host, container)
         return CtlError(f"{self.name} {what}")

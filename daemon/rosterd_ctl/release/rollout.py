@@ -21,11 +21,13 @@ from rosterd_ctl.release.last_look import STEADY_S
 from rosterd_ctl.release.ledger import Replica
 from rosterd_ctl.release.migration import Migration
 from rosterd_ctl.release.plan import Action, Plan, Step
+from rosterd_ctl.release.proxies import proxies_following
 from rosterd_ctl.release.replacement import Replacement
 from rosterd_ctl.release.settlement import Ending, Settlement
 from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.survey import state_of
 from rosterd_ctl.release.switch import Run, Switch
+from rosterd_ctl.release.unit import Unit
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 
 POLL_S: Final = 0.25
@@ -33,7 +35,7 @@ REMIND_S: Final = 15.0
 
 
 class _SiteFailed(CtlError):
-    """Its switch has ended without a decision of this run."""
+    """Its switch has ended without a decision of this run, or its app has died."""
 
 
 class Rollout:
@@ -45,6 +47,14 @@ class Rollout:
         self._replacements: list[Replacement] = []
 
     def carry_out(self, plan: Plan) -> Ending:
+        with proxies_following(self._run, self._journal.history):
+            self._try_out(plan)
+            unended = [
+                f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
+            ]
+            return Settlement(self._run, self._journal, self._supplies).settle(unended)
+
+    def _try_out(self, plan: Plan) -> None:
         try:
             on_interrupt(lambda: self._decide(is_approved=False))
             for step in plan.steps:
@@ -63,25 +73,35 @@ class Rollout:
             self._undo()
         else:
             self._keep(passed)
-        unended = [
-            f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
-        ]
-        return Settlement(self._run, self._journal, self._supplies).settle(unended)
+
+    @property
+    def _parts(self) -> list[Replacement]:
+        return [part for replacement in self._replacements for part in replacement.parts]
 
     @property
     def _unjudged(self) -> list[Replacement]:
         """The services that no balancer watches."""
-        return [each for each in self._replacements if each.step.service.kind in (Kind.DATA, Kind.WORKER)]
+        return [part for part in self._parts if part.step.service.kind in (Kind.DATA, Kind.WORKER)]
+
+    @property
+    def _units(self) -> list[Unit]:
+        return [replacement for replacement in self._replacements if isinstance(replacement, Unit)]
+
+    def _replacement_for(self, step: Step) -> Replacement:
+        if step.service.kind is Kind.SITE:
+            return Unit(self._run.project, step, self._journal.locks, self._run.judging.wait_s, self._units)
+        return Replacement(self._run.project, step, self._journal.locks)
 
     def _take(self, step: Step) -> None:
         service = step.service
         if service.kind is Kind.WORKER and step.action is Action.REPLACE:
             self._await_verdicts()
-        for needed in (each for each in self._unjudged if each.name in service.needs):
+        needs = {name for part in (*step.apps, step) for name in part.service.needs}
+        for needed in (part for part in self._unjudged if part.name in needs):
             with self._on_trial(needed):
                 self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._run.judging.wait_s)
-        say(f"{service.name}: {step.action.value}")
-        replacement = Replacement(self._run.project, step, self._journal.locks)
+        replacement = self._replacement_for(step)
+        say(f"{service.name}: {step.action.value}" + "".join(f", with {app.service.name}" for app in step.apps))
         self._replacements.append(replacement)
         if step.action is Action.RESUME:
             replacement.adopt_stopped()
@@ -104,7 +124,8 @@ class Rollout:
         except FAILURES as error:
             release = self._journal.release
             has_site = any(release.services[name].kind is Kind.SITE for name in release.replaced)
-            if not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
+            is_app = replacement not in self._replacements
+            if is_app or not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
                 raise
             say(f"going on without {replacement.name}: {cause_of(error)}")
             replacement.revert()
@@ -112,7 +133,8 @@ class Rollout:
 
     def _create(self, replacement: Replacement) -> None:
         replacement.create(self._documents)
-        self._journal.add_replicas(Replica.of(host.name, container) for host, container in replacement.new())
+        created = (found for part in replacement.parts for found in part.new())
+        self._journal.add_replicas(Replica.of(host.name, container) for host, container in created)
 
     def _migrate(self, replacement: Replacement) -> None:
         def has_completed() -> bool:
@@ -177,6 +199,11 @@ class Rollout:
         for switch in self._switches:
             if not switch.is_alive():
                 raise _SiteFailed(f"{switch.name} has failed")
+        try:
+            for unit in self._units:
+                unit.check_apps()
+        except FAILURES as error:
+            raise _SiteFailed(cause_of(error)) from None
 
     def _check_all(self) -> None:
         """What has passed earlier may have failed since."""
@@ -190,7 +217,7 @@ class Rollout:
     def _as_passed(self) -> Release:
         containers = [container for replacement in self._unjudged for _, container in replacement.new()]
         release = self._journal.release.with_completed(containers)
-        passed = {replacement.name for replacement in self._replacements}
+        passed = {part.name for part in self._parts}
         replaced = tuple(name for name in release.replaced if name in passed)
         return replace(release, outcome=Outcome.FINISHING, replaced=replaced)
 
@@ -214,6 +241,8 @@ class Rollout:
                 say(f"{replacement.name}: {cause_of(error)}")
 
     def _decide(self, *, is_approved: bool) -> None:
+        for unit in self._units:
+            unit.is_cancelled = not is_approved
         for switch in self._switches:
             switch.decide(is_approved=is_approved)
 

@@ -57,7 +57,7 @@ class Switch(threading.Thread):
             owner=run.person,
             hosts=tuple(host.name for host in run.hosts),
             judging=run.judging,
-            stops_first=bool(replacement and (replacement.step.service.why_stopped_first or not replacement.has_old)),
+            stops_first=bool(replacement and (replacement.step.why_stopped_first or not replacement.has_old)),
             only_recovers=replacement is None,
         )
         self._state = ""

@@ -30,6 +30,10 @@ class Swap:
             before[each["Id"]] = {"policy": each["HostConfig"]["RestartPolicy"], "since": each["State"]["StartedAt"]}
         return cls(before, list(new))
 
+    def then(self, later: Swap) -> Swap:
+        """Return one swap for both. Its revert stops the later one first, and starts it last."""
+        return Swap(self.old | later.old, later.new + self.new)
+
     def stop_old(self, api: APIClient) -> None:
         for container in self.old:
             # With `restart: always`, a reboot would start it beside the new one.
