@@ -19,6 +19,7 @@ from rosterd_ctl.logs import show_logs
 from rosterd_ctl.output import check_writes
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
 from rosterd_ctl.release import commands as release
+from rosterd_ctl.release import snapshot_commands
 from rosterd_ctl.release.releaser import Options
 from rosterd_ctl.release.switch import Judging
 from rosterd_ctl.remote.engine import FAILURES, cause_of, connect
@@ -200,6 +201,24 @@ def rollback(
 def history(*, as_json: bool) -> None:
     """List the project's releases."""
     operate.show_history(Checkout(_selection()).targets(), as_json=as_json)
+
+
+@app.command(params=_project_options("-f", "--file"))
+def snapshots() -> None:
+    """List the copies of the sites' data that x-rosterd.snapshot has made."""
+    snapshot_commands.show(Checkout(_selection()), _selection().hosts)
+
+
+@app.command("restore-snapshot", params=_project_options("-f", "--file"))
+@click.argument("number", metavar="SNAPSHOT", type=click.IntRange(1))
+@_yes
+@click.option("--no-start", is_flag=True, help="Leave the site stopped, for a rollback")
+def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
+    """Give a site the data of a snapshot, which takes later writes back.
+
+    It names the snapshot's age, and asks. The replaced data becomes a snapshot too.
+    """
+    snapshot_commands.restore(Checkout(_selection()), _selection().hosts, number, yes=yes, starts=not no_start)
 
 
 @app.command(params=_project_options("--file"))

@@ -24,6 +24,7 @@ from rosterd_ctl.release.plan import Action, Plan, Request, plan_of
 from rosterd_ctl.release.recovery import recover
 from rosterd_ctl.release.rollout import Rollout
 from rosterd_ctl.release.settlement import GRACE_S, POLL_S, Ending
+from rosterd_ctl.release.snapshot import require_room
 from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.survey import Reach, former_host, retired_on, returned_hosts, survey
 from rosterd_ctl.release.switch import Judging, Run
@@ -101,6 +102,7 @@ class Releaser:
             self._require_unchanged()
             journal = Journal(self.seen.history, self._remove_retired(), locks)
             self.supplies.send(plan.wanted, plan.created)
+            require_room(plan, locks)
             journal.ledger = self._with_attempt(journal.ledger, plan, request, Look(self.seen.states, before.serving))
             journal.begin(release, plan.wanted.placement.layout)
             documents = {state.name: plan.wanted.document(state, release.number) for state in states}

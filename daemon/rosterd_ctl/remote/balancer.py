@@ -10,7 +10,7 @@ from typing import Final
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.balancer_views import View, serving_in
+from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
 from rosterd_ctl.remote.serving import SHORT_ID, Serving
@@ -32,6 +32,16 @@ def serving(hosts: Sequence[Host], project: str, skipped: Collection[str] = ()) 
 
     in_parallel(look_at, [host for host in hosts if host.settings and host.name not in skipped])
     return serving_in(views, silent, project, skipped)
+
+
+def why_maybe_visited(hosts: Sequence[Host], deploy: str) -> str:
+    """Return nothing only if every balancer vouches that a deploy's new version has had no request."""
+    balancers = [host for host in hosts if host.settings]
+    try:
+        views = in_parallel(_view_of, balancers)
+    except FAILURES as error:
+        return f"a balancer does not respond: {cause_of(error)}"
+    return doubt_of_hold({host.name: view for host, view in zip(balancers, views, strict=True)}, deploy)
 
 
 def retire(host: Host, container_ids: Collection[str]) -> bool:

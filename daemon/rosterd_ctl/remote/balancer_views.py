@@ -54,6 +54,17 @@ def serving_in(views: Mapping[str, View], silent: Mapping[str, str], project: st
     return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts))
 
 
+def doubt_of_hold(views: Mapping[str, View], deploy: str) -> str:
+    """Return why a request may have reached the new version of a deploy; empty if none has."""
+    for name, view in views.items():
+        if {row.get("unvisited") for row in view.status["deploys"] if row["name"] == deploy} != {True}:
+            return f"the balancer on {name} may have sent it requests"
+        for member in view.members:
+            if member["role"] == BALANCER and member["status"] != "left" and member["node"] not in views:
+                return f"the balancer on {member['node']} cannot be asked: name its host in x-rosterd.balancers"
+    return ""
+
+
 def _containers(view: View, project: str) -> list[Document]:
     """Return one member for each container, although each of its runs is a member."""
     alive_hosts = view.alive_hosts

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import asdict
-from typing import Final
+from typing import Any, Final
 
 from docker.errors import APIError
 
@@ -20,6 +20,7 @@ from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import folder_of, lock_of
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
 from rosterd_node.registrar import guard
+from rosterd_node.registrar.snapshots import FOLDER, RESTORING, Copy
 from rosterd_node.registrar.swap import Swap
 
 OWNER: Final = "org.rosterd.owner"
@@ -30,12 +31,17 @@ FREED_WITHIN_S: Final = 10.0
 """The guard of a run that has just ended may still be at work."""
 
 
+class CopyFailed(CtlError):
+    """The live data is whole all the same."""
+
+
 class Lock:
     def __init__(self, host: Host, conversation: Conversation) -> None:
         self.host, self._conversation = host, conversation
         self._speaking = threading.RLock()
         self._swaps: dict[str, Swap] = {}
         self._last_words = ""
+        self._result: dict[str, Any] = {}
         self.keeps_ledger = False
 
     def tell(self, **message: object) -> None:
@@ -52,6 +58,8 @@ class Lock:
                 return ""
             if line.strip() == guard.KEEPS_LEDGER.encode():
                 self.keeps_ledger = True
+            elif line.startswith(b"{") and line.endswith(b"\n"):
+                self._result = json.loads(line)
             elif line.strip():
                 self._last_words = line.decode(errors="replace").strip()
         _, error = self._conversation.close()
@@ -64,6 +72,16 @@ class Lock:
             if swap and swap.old:
                 self._swaps[service] = swap
             self.tell(swaps=[asdict(each) for each in self._swaps.values()])
+
+    def snapshots(self, action: str, **order: object) -> list[Copy]:
+        """Have the copier carry out an order, and return the snapshots that exist afterwards, the newest last."""
+        if not self.keeps_ledger:
+            raise Refused(f"rosterd on {self.host.name} is too old for snapshots: run `rosterctl setup`")
+        with self._speaking:
+            self.tell(snapshot={"action": action, **order})
+            if error := self._result["error"]:
+                raise CopyFailed(f"{self.host.name} cannot copy the data for a snapshot: {error}")
+            return [Copy(**fields) for fields in self._result["copies"]]
 
     def show_life(self, until: threading.Event) -> None:
         with contextlib.suppress(CtlError):  # the release's next message finds it lost, or it is closed
@@ -103,6 +121,11 @@ def _await_free(host: Host, name: str, project: str) -> None:
     while container := host.engine.container(name):
         if time.monotonic() < give_up_at:
             time.sleep(0.2)
+        elif container["State"]["Running"] and host.engine.read(name, f"{folder_of(project)}/{FOLDER}/{RESTORING}"):
+            raise Refused(
+                f"{host.name} is restoring a snapshot of {project}, and tries until that succeeds: wait for the end. "
+                "If it does not come, make room on that host's disk, and stop any container that has the data"
+            )
         elif container["State"]["Running"]:
             raise Refused(
                 f"{project} is being released by {container['Config']['Labels'].get(OWNER)}: wait for the end. "

@@ -9,6 +9,9 @@ Each line of its input is a JSON object, which it answers with `ok`. An empty ob
     history   the new text of the project's history
     ledger    the new text of its ledger
     shipped   the digests of the shipped files to keep; others that no container has are deleted
+    snapshot  an order for the copier; a line of JSON with the result comes before the `ok`
+
+While a snapshot is half restored, the guard answers nothing, starts nothing, and keeps the lock.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 import docker
 
 from rosterd_node.hosts.config import write_durably
+from rosterd_node.registrar.copier import Copier, HalfRestored
 from rosterd_node.registrar.swap import Swap
 
 if TYPE_CHECKING:
@@ -36,7 +40,7 @@ if TYPE_CHECKING:
 
 OK = "ok"
 KEEPS_LEDGER = "this guard keeps a ledger"
-"""Its first line. The guard of 0.5.0 ignores that key."""
+"""Its first line. The guard of 0.5.0 ignores that key, and `snapshot` too."""
 HISTORY = "history.json"
 LEDGER = "ledger.json"
 OPEN_SWAPS = Path("/swaps.json")
@@ -67,7 +71,10 @@ def _serve(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterab
             return
         if not line.endswith(b"\n"):
             return
-        _obey(api, folder, swaps_file, json.loads(line))
+        message = json.loads(line)
+        _obey(api, folder, swaps_file, message)
+        if "snapshot" in message:
+            print(json.dumps(Copier(api, folder).obey(message["snapshot"])), file=output)
 
 
 def _obey(api: docker.APIClient, folder: Path, swaps_file: Path, message: dict[str, Any]) -> None:
@@ -105,14 +112,17 @@ def _revert(api: docker.APIClient, swap: Swap) -> None:
 
 def keep_watch(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterable[bytes], output: TextIO) -> None:
     """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
+    copier = Copier(api, folder)
     if not swaps_file.exists():
         try:
             write_durably(swaps_file, "[]")
             folder.chmod(0o700)
+            copier.make_whole()  # somebody may have removed the guard that began a restore
             _serve(api, folder, swaps_file, source, output)
         except OSError as error:
             cause = error.strerror or error
             print(f"cannot record the release ({cause}): check that host's disk", file=output, flush=True)
+    copier.make_whole()
     with ThreadPoolExecutor() as pool:
         for swap in _open_swaps(swaps_file):
             pool.submit(_revert, api, swap)
@@ -121,7 +131,10 @@ def keep_watch(api: docker.APIClient, folder: Path, swaps_file: Path, source: It
 def main() -> None:
     api = docker.from_env().api
     source = os.fdopen(sys.stdin.fileno(), "rb")  # Python aborts at its end if a thread holds `sys.stdin`
-    keep_watch(api, Path(sys.argv[1]), OPEN_SWAPS, source, sys.stdout)
+    try:
+        keep_watch(api, Path(sys.argv[1]), OPEN_SWAPS, source, sys.stdout)
+    except HalfRestored as error:
+        sys.exit(str(error))  # Docker starts the next attempt
     api.remove_container(socket.gethostname(), force=True)
 
 

@@ -1,0 +1,184 @@
+"""A project's snapshots on the disk of one host.
+
+    N/          a whole snapshot, which never changes: about.json, and a numbered copy of each source
+    partial/    one that is being written or deleted; never read
+    restoring   the number of a snapshot that is being copied back
+
+Live data is written only while `restoring` exists, and that is created only after the live data has become a snapshot
+too. So after a crash, either the live data is whole, or `finish` makes it so.
+
+Nothing here permits a restore that has not begun. Whoever finds a snapshot must assume that newer writes exist.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import time
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING
+
+from rosterd_node.hosts.config import write_durably
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+    from pathlib import Path
+
+FOLDER = "snapshots"
+RESTORING = "restoring"
+ABOUT = "about.json"
+
+BEFORE_RELEASE, OF_FAILED_RELEASE, BEFORE_RESTORE = "release", "failed", "restore"
+KEPT = {BEFORE_RELEASE: 3, OF_FAILED_RELEASE: 1, BEFORE_RESTORE: 3}
+"""For each site. They are counted apart, so that no release deletes the writes that a person has set aside."""
+
+SPARE_BYTES = 100_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Label:
+    """`release` has last run on the data; it is None if that is not known."""
+
+    site: str
+    reason: str
+    release: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """`sources` are names of volumes, and paths of the host."""
+
+    number: int
+    site: str
+    reason: str
+    release: int | None
+    taken_at: float
+    sources: list[str]
+    size: int
+
+
+def outdated(copies: Sequence[Copy], label: Label, coming: int = 0) -> list[Copy]:
+    alike = [copy for copy in copies if (copy.site, copy.reason) == (label.site, label.reason)]
+    return alike[: max(0, len(alike) + coming - KEPT[label.reason])]
+
+
+def megabytes(size: int) -> str:
+    return f"{size / 1e6:,.1f} MB"
+
+
+class Store:
+    """`live` says where each source is mounted. Nothing else may write there meanwhile. All methods raise OSError."""
+
+    def __init__(self, folder: Path, live: Mapping[str, Path]) -> None:
+        self._folder, self._live = folder, live
+        self._partial, self._marker = folder / "partial", folder / RESTORING
+
+    def copies(self) -> list[Copy]:
+        numbers = sorted(int(about.parent.name) for about in self._folder.glob(f"[0-9]*/{ABOUT}"))
+        return [self.copy(number) for number in numbers]
+
+    def copy(self, number: int) -> Copy:
+        return Copy(number, **json.loads((self._folder / str(number) / ABOUT).read_bytes()))
+
+    def unfinished(self) -> Copy | None:
+        """The answer holds after a power cut too. A marker that came back would undo later writes."""
+        descriptor = os.open(self._folder, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+        return self.copy(int(self._marker.read_text())) if self._marker.exists() else None
+
+    def require_room(self) -> None:
+        """For a snapshot, and for setting the data aside afterwards. The site may still run."""
+        _run("rm", "-rf", self._partial)
+        _require_room(self._folder, 2 * _size_of(self._live.values()))
+        _flush(self._folder)  # now, so that the site's pause does not wait for the images that have just arrived
+
+    def take(self, label: Label) -> None:
+        self._add(label)
+        self._prune(label)
+
+    def restore(self, number: int, aside: Label) -> None:
+        saved = self._saved(self.copy(number))
+        for path in saved.values():
+            path.lstat()  # raises if somebody has deleted it
+        growth = sum(max(0, _size_of([path]) - _size_of([live])) for live, path in saved.items())
+        for live in saved:
+            _require_room(live, growth)
+        self._add(aside, reserved=growth)
+        write_durably(self._marker, str(number))
+        self.finish()
+        with contextlib.suppress(OSError):  # an error would say that the data is not restored
+            self._prune(aside)
+
+    def finish(self) -> None:
+        if (copy := self.unfinished()) is None:
+            return
+        for live, path in self._saved(copy).items():
+            _run("find", live, "-mindepth", "1", "-delete")  # a mount itself cannot be replaced
+            _copy(path, live)
+            _flush(live)
+        self._marker.unlink()
+        _flush(self._folder)
+
+    def _saved(self, copy: Copy) -> dict[Path, Path]:
+        folder = self._folder / str(copy.number)
+        return {self._live[source]: folder / str(index) for index, source in enumerate(copy.sources)}
+
+    def _add(self, label: Label, reserved: int = 0) -> None:
+        _run("rm", "-rf", self._partial)
+        size = _size_of(self._live.values())
+        _require_room(self._folder, size + reserved)
+        number = max((copy.number for copy in self.copies()), default=0) + 1
+        self._partial.mkdir()
+        try:
+            for index, live in enumerate(self._live.values()):
+                _copy(live, self._partial / str(index))
+            about = asdict(label) | {"taken_at": time.time(), "sources": list(self._live), "size": size}
+            (self._partial / ABOUT).write_text(json.dumps(about))
+            _flush(self._folder)
+        except OSError:
+            _run("rm", "-rf", self._partial)  # the site needs that room
+            raise
+        self._partial.rename(self._folder / str(number))
+        _flush(self._folder)
+
+    def _prune(self, label: Label) -> None:
+        for copy in outdated(self.copies(), label):
+            (self._folder / str(copy.number)).rename(self._partial)
+            _flush(self._folder)
+            _run("rm", "-rf", self._partial)
+
+
+def _size_of(paths: Collection[Path]) -> int:
+    """The exit code of `du` does not count, since a running site deletes files under it."""
+    if not paths:
+        return 0
+    command = ["du", "--summarize", "--block-size=1", *map(str, paths)]
+    lines = subprocess.run(command, capture_output=True, check=False).stdout.splitlines()  # noqa: S603  no shell
+    return sum(int(line.split()[0]) for line in lines)
+
+
+def _require_room(path: Path, size: int) -> None:
+    needed, free = size + SPARE_BYTES, shutil.disk_usage(path).free
+    if free < needed:
+        raise OSError(f"it needs {megabytes(needed)}, and {megabytes(free)} are free: make room on that disk")
+
+
+def _copy(source: Path, target: Path) -> None:
+    """This keeps owners, modes, times, attributes, both kinds of links, and holes."""
+    _run("cp", "--archive", "--reflink=auto", "--no-target-directory", source, target)
+
+
+def _flush(path: Path) -> None:
+    _run("sync", "--file-system", path)
+
+
+def _run(*command: str | Path) -> None:
+    done = subprocess.run(command, capture_output=True, errors="replace", check=False)  # noqa: S603  no shell
+    if done.returncode:
+        raise OSError(done.stderr.partition("\n")[0] or f"{command[0]} has ended with code {done.returncode}")
