@@ -757,6 +757,8 @@ class Deploy(TypedDict):
     """The new version gets requests while `warming`, and all of them once `switched` or `kept`."""
     abandoned: bool
     """True if the script has ended without finishing or undoing it."""
+    unvisited: bool
+    """True if the site is stopped first, and this balancer has certainly sent no client to its new version."""
     requests: int
     """Requests that count for or against the new version."""
     failed: int

@@ -109,6 +109,7 @@ def _deploy(progress: Progress) -> schema.Deploy:
         "services": list(progress.services),
         "phase": cast("schema.DeployPhase", switch.phase.name.lower()),
         "abandoned": progress.is_abandoned,
+        "unvisited": progress.is_unvisited,
         "requests": verdict.new.total,
         "failed": verdict.new.errors + verdict.new.refusals,
         "fallbacks": verdict.got.get(Outcome.RESCUED, 0),

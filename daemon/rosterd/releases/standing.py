@@ -67,3 +67,4 @@ class Progress:
     services: tuple[str, ...]
     is_abandoned: bool
     verdict: Verdict
+    is_unvisited: bool

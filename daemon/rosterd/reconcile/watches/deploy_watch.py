@@ -90,6 +90,9 @@ class DeployWatch:
     names: dict[ServerKey, Sequence[str]] = field(default_factory=dict)
     """The host names that each server declares."""
     is_fallback_over: bool = False
+    may_have_visits: bool = True
+    """False only if this process has known the deploy since before its hold, and has held each new server."""
+    _has_held: bool = False
     _phase_since: float | None = None
     _settings: Mapping[str, ServiceSettings] = field(default_factory=dict)
     _steered_phase: Phase | None = None
@@ -107,6 +110,11 @@ class DeployWatch:
         if self.switch.phase is Phase.SWITCHED:
             self._resumed_at = self.heard_at
 
+    @property
+    def is_unvisited(self) -> bool:
+        """A client takes the site's data back on the strength of this."""
+        return self._has_held and not self.may_have_visits
+
     def is_abandoned(self, now: float) -> bool:
         return not self.switch.holder or now >= self.heard_at + LEASE_S
 
@@ -122,6 +130,9 @@ class DeployWatch:
             members = (one for each in scene.services if each.name in added for one in members_in(scene, each))
             self.present_before = self.present_before.union(map(identity_of, members))
             self.services |= added
+            if added and self._has_held:  # nothing has held their requests so far
+                self.may_have_visits = True
+        self._has_held |= switch.holds_requests
         if switch.phase is Phase.OVER and self.switch.phase in (Phase.KEPT, Phase.DROPPED) and self.switch.new:
             self._removed = self.steering.aside
         if switch.phase > self.switch.phase:
@@ -139,7 +150,7 @@ class DeployWatch:
         phase, parts = self.switch.phase, []
         for name, service in self._settings.items():
             parts.append(set_aside(phase, name, self.seats[name], has_cookies=service.sticky == "cookie"))
-            if self.switch.holds_requests:
+            if self.switch.holds_requests or (phase is Phase.DROPPED and self.is_unvisited):
                 parts.append(hold(phase, name, self.seats[name]))
             parts.append(keep_aside(self._removed, name, self.seats[name]))
             parts.append(bring_back(phase, name, self.seats[name]))
@@ -151,7 +162,13 @@ class DeployWatch:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
         checks = own_checks(self._check_paths, self._check_names)
         self.steering, self._steered_phase = Steering.joined((checks, *parts)), phase
+        self._note_visits()
         return self.steering
+
+    def _note_visits(self) -> None:
+        new = {(name, seat.name) for name, seats in self.seats.items() for seat in seats if seat.side is not Side.OLD}
+        if self._has_held and (not self.services or new - self.steering.aside.keys()):
+            self.may_have_visits = True
 
     def _side_of(self, member: Member) -> Side:
         return self.switch.side_of(identity_of(member), self.present_before)

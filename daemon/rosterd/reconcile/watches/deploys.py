@@ -93,7 +93,8 @@ class Deploys:
         now = self._clock()
         shown = (each for each in self._running if not each.is_abandoned(now) or _has_both_versions(each))
         return tuple(
-            Progress(each.switch, tuple(sorted(each.services)), each.is_abandoned(now), each.verdict) for each in shown
+            Progress(each.switch, tuple(sorted(each.services)), each.is_abandoned(now), each.verdict, each.is_unvisited)
+            for each in shown
         )
 
     # --- the query -------------------------------------------------------------------------------------------------
@@ -139,7 +140,7 @@ class Deploys:
             if switch.phase is Phase.OVER:
                 return Standing(Phase.OVER)
             self._make_room()
-            watch = self._watches[switch.id] = DeployWatch(switch, now)
+            watch = self._watches[switch.id] = DeployWatch(switch, now, may_have_visits=switch.holds_requests)
             log.info("deploy.started", deploy=switch.name, owner=switch.owner)
             self._wake()
         before = watch.switch
@@ -200,8 +201,8 @@ class Deploys:
         await self._save()
 
     def _note_silence(self, watch: DeployWatch, now: float) -> None:
-        if watch.switch.holds_requests and now >= watch.heard_at + HOLD_S:
-            watch.switch = replace(watch.switch, holds_requests=False)
+        if (watch.switch.holds_requests or watch.is_unvisited) and now >= watch.heard_at + HOLD_S:
+            watch.switch, watch.may_have_visits = replace(watch.switch, holds_requests=False), True
             self._around.changed()
         if not watch.is_fallback_over and watch.is_past_its_limit(now):
             watch.is_fallback_over = True
