@@ -14,6 +14,7 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.release.last_look import STEADY_S
 from rosterd_ctl.release.plan import Step
+from rosterd_ctl.release.snapshot import Snapshot
 from rosterd_ctl.remote.engine import FAILURES
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
@@ -31,6 +32,7 @@ class Replacement:
         self._is_swapped = False
         self.is_committed = False
         self.has_shown_log = False
+        self.snapshot: Snapshot | None = None
         self.started_at: float | None = None
 
     @property
@@ -83,7 +85,14 @@ class Replacement:
         in_parallel(lambda lock: lock.guard(self.name, self._for_guard(lock)), self._locks)
         for part in reversed(self.parts):
             part.stop_old()
+        if self.snapshot:
+            self.snapshot.take()
         self.start()
+
+    def admit(self) -> None:
+        """Prepare for the first visitor of the new version."""
+        if self.snapshot:
+            self.snapshot.spend()
 
     def stop_old(self) -> None:
         in_parallel(lambda lock: self.swaps[lock].stop_old(lock.host.engine.api), self._locks)
@@ -108,6 +117,8 @@ class Replacement:
                 self._whole(lock).remove_new(lock.host.engine.api)
 
         def start_old(lock: Lock) -> None:
+            if self.snapshot:
+                self.snapshot.take_back(lock)  # if this raises, only the guard may start a container
             self._start_old(lock)
             lock.guard(self.name, None)
 

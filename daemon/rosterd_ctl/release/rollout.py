@@ -24,6 +24,7 @@ from rosterd_ctl.release.plan import Action, Plan, Step
 from rosterd_ctl.release.proxies import proxies_following
 from rosterd_ctl.release.replacement import Replacement
 from rosterd_ctl.release.settlement import Ending, Settlement
+from rosterd_ctl.release.snapshot import Snapshot
 from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.survey import state_of
 from rosterd_ctl.release.switch import Run, Switch
@@ -150,6 +151,8 @@ class Rollout:
 
     def _switch(self, site: Replacement) -> None:
         """Return once the new version serves. Its watch goes on beside that of the next site."""
+        if site.step.service.takes_snapshot:
+            site.snapshot = Snapshot(site.name, self._journal, self._run.judging.skipped)
         self._create(site)
         switch = Switch(self._run, site.name, site)
         switch.start()
