@@ -166,6 +166,9 @@ class _Lock:
     def release(self, *_error):
         self._holders.pop()
 
+    def locked(self):
+        return bool(self._holders)
+
     def _is_owned(self):
         """`threading.Condition` asks this too."""
         return self._scheduler.current in self._holders
