@@ -149,6 +149,10 @@ class FakeEngine(Engine):
         file.write(self.api.save(image))
         file.flush()
 
+    def read(self, container, path):
+        """Packing and unpacking would take a fifth of a simulation's time."""
+        return self.api.read(container, path)
+
     def execute(self, _container, command):
         self.api.use("execute")
         match command:

@@ -254,12 +254,14 @@ class Docker:
         stamp = f"{_stamp(container.started_at)} " if timestamps else ""
         return f"{stamp}this is {container.version}\n".encode()
 
-    def get_archive(self, window, path):
-        self._find(window)
+    def read(self, window, path):
         file = self.path_of(path)
-        if not file.is_file():
+        return file.read_bytes() if window in self._containers and file.is_file() else None
+
+    def get_archive(self, window, path):
+        if (content := self.read(window, path)) is None:
             raise _error(404, f"no such file: {path}")
-        return [archive_of({file.name: file.read_bytes()})], {}
+        return [archive_of({self.path_of(path).name: content})], {}
 
     def put_archive(self, window, folder, archive):
         self._find(window)
