@@ -1,0 +1,35 @@
+"""This machine's engine, under the tests of the simulated one. They touch only what they have made."""
+
+from uuid import uuid4
+
+import pytest
+
+from rosterd_ctl.project.checkout import OWN_ENGINE
+from rosterd_ctl.remote.engine import connect
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import PROJECT
+from testbed.polling import until
+from tests.support.engine_contract import EngineContract, Subject
+
+pytestmark = pytest.mark.usefixtures("images")
+
+
+@pytest.fixture
+def subject(tmp_path):
+    project = f"rosterd-test-{uuid4().hex[:8]}"
+    with connect(OWN_ENGINE) as engine:
+        api, own = engine.api, {"label": [f"{PROJECT}={project}"]}
+        template = api.create_container("rosterd-base", ["true"], entrypoint=["env"])["Id"]
+        api.commit(template, project, "1")
+        api.remove_container(template)
+        host = Host("", engine, "here", "", "", f"{project}:1")
+        yield Subject(host, project, str(tmp_path), lambda condition: until(condition, "the container's state"))
+        for container in api.containers(all=True, filters=own):
+            api.remove_container(container["Id"], force=True)
+        for volume in api.volumes(own)["Volumes"] or ():
+            api.remove_volume(volume["Name"])
+        engine.untag(host.image)
+
+
+class TestRealEngine(EngineContract):
+    pass

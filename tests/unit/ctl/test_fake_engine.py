@@ -1,0 +1,24 @@
+"""The simulation's engine. tests/e2e/test_engine_contract.py runs the same tests on a real one."""
+
+import pytest
+
+from rosterd_ctl.remote.hosts import Host
+from tests.simulation.releases.connection import FakeEngine, Link, Machine
+from tests.simulation.releases.docker import Behaviour
+from tests.simulation.releases.scheduler import Scheduler
+from tests.support.engine_contract import EngineContract, Subject
+
+
+@pytest.fixture
+def subject(tmp_path):
+    def until(condition):
+        machine.scheduler.sleep(10)
+        assert condition()
+
+    machine = Machine("web1", tmp_path, Scheduler())
+    machine.docker.build("app:1", "app1", {"true": Behaviour.COMPLETES, "false": Behaviour.CRASHES})
+    return Subject(Host("", FakeEngine(Link(machine), {}), "web1", "", "", "app:1"), "shop", "/srv", until)
+
+
+class TestFakeEngine(EngineContract):
+    pass
