@@ -255,7 +255,7 @@ class _Planner:
             return []
         present = {each.service for host in self._hosts for each in host.containers}
         if self._request.is_rollback:
-            present &= self._released.services.keys()
+            present = set(filter(self._history.project_with, present))  # also what a partial release has left
             migrations = (name for name, service in self._released.services.items() if service.kind is Kind.MIGRATION)
             present -= {name for name in migrations if any(host.running(name) for host in self._hosts)}
         return sorted(present - self._services.keys() - set(self._request.inactive))

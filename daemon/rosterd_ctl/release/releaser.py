@@ -60,7 +60,7 @@ class Releaser:
         """Survey the hosts. If a release is unfinished, end it, and return it."""
         self._survey()
         self._add_former_hosts()
-        self._returned = returned_hosts(self.hosts, self._project, self.seen.ledger, self._reach)
+        self._add_returned_hosts()
         if not self.seen.history.unfinished or self._options.is_dry_run:
             return None
         with self._locked() as locks:
@@ -124,6 +124,15 @@ class Releaser:
         for name, url in former.items():
             self.hosts += former_host(name, url, self._reach)
         if former:
+            self._survey()
+
+    def _add_returned_hosts(self) -> None:
+        """A host that was lost takes part again, unless all that it has is retired."""
+        returned = returned_hosts(self.hosts, self._project, self.seen.ledger, self._reach)
+        in_service = {replica.host for replica in self.seen.ledger.replicas}
+        self._returned = [host for host in returned if host.name not in in_service]
+        if joining := [host for host in returned if host.name in in_service]:
+            self.hosts += joining
             self._survey()
 
     @contextlib.contextmanager

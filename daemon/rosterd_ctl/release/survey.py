@@ -107,8 +107,8 @@ def former_host(name: str, url: str, reach: Reach) -> list[Host]:
 
 
 def returned_hosts(hosts: Sequence[Host], project: str, ledger: Ledger, reach: Reach) -> list[Host]:
-    """Connect to the further hosts with retired containers. Only live ones are tried, since a dead one takes long."""
-    names = {replica.host for replica in ledger.retired} - {host.name for host in hosts}
+    """Connect to the further hosts that had containers. Only live ones are tried, since a dead one takes long."""
+    names = {replica.host for replica in (*ledger.replicas, *ledger.retired)} - {host.name for host in hosts}
     if names:
         names &= serving(hosts, project).alive_hosts
     return [host for name in sorted(names) for host in former_host(name, ledger.urls[name], reach)]

@@ -107,7 +107,7 @@ class Pipe:
         self.has_ended = False
 
     def send(self, line):
-        self._link.announce("send" if line.strip() != b"{}" else "sign_of_life")
+        self._link.announce("record" if json.loads(line).keys() & {"history", "swaps"} else "send")
         if not self._is_over():
             self._input.put(line)
 

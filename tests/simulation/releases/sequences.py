@@ -29,6 +29,7 @@ from tests.simulation.releases.world import (
 )
 
 EVENTS = 4
+STEPS_OF_A_DEPLOY = 45
 SITES, WORKERS = ("web", "admin"), ("worker", "mailer")
 APPS = (*SITES, *WORKERS)
 FLAWS = (
@@ -60,7 +61,7 @@ class Sequence:
         self._standing = None
         """The version of each app, while the last command has given its word for that."""
         self._places, self._database, self._harm = {}, "", []
-        self._is_rolling_back, self._usual_steps = False, 0
+        self._is_rolling_back = False
         for machine in world.machines.values():
             machine.docker.on_start = partial(self._check_start, machine)
 
@@ -177,21 +178,21 @@ class Sequence:
             return
         number, goal = self._random.choice([None, target.number]), self._versions_in(project)
         run = partial(self._run, f"rollback {number} to {goal}", partial(world.roll_back, number), goal)
-        if run().exit_code == 0:
-            return
-        if any(release.outcome is Outcome.KEPT for release in world.history().releases[len(history.releases) :]):
-            return  # it has died after its end, so another one would return to the newer version
+        for _ in range(self._random.choice([1, 1, 2])):
+            command, added = run(), world.history().releases[len(history.releases) :]
+            # If it has died after its end, another one would return to the newer version.
+            if command.exit_code == 0 or any(release.outcome is Outcome.KEPT for release in added):
+                return
         command = run(is_calm=True)
         needs_person = self._lost_data() or "rosterctl deploy db" in command.last_line
         assert command.exit_code == 0 or needs_person, "a rollback does not reach its goal"
 
     def _run(self, title, action, goal=None, *, is_calm=False):
         world, before = self._world, self._standing
-        accidents = [] if is_calm else [self._accident() for _ in range(self._random.choice([0, 1, 1, 1, 2]))]
+        accidents = [] if is_calm else [self._accident() for _ in range(self._random.choice([0, 1, 1, 2, 3]))]
         self._is_rolling_back, self._standing, reachable = title.startswith("rollback"), None, world.reachable
         command = action(accidents=accidents)
-        self._usual_steps = max(self._usual_steps, min(command.steps, 90))
-        self.log.append(f"$ {title}\n{command.output}exit code {command.exit_code}")
+        self.log.append(f"$ {title}\n{command.output}exit code {command.exit_code}, after {command.steps} steps")
         assert not self._harm, self._harm[0]
         if world.reachable != reachable:  # it may have been lost after the last look
             self._after_loss()
@@ -219,8 +220,8 @@ class Sequence:
             "web2 loses power": world.web2.power_off,
             "web2 is cut off": world.web2.cut_off,
         }
-        (name,) = self._random.choices(list(kinds), [6, 2, 2, 1, 1, 1, 1])
-        return Accident(self._random.randint(5, self._usual_steps + 10 if self._usual_steps else 70), happen)
+        (name,) = self._random.choices(list(kinds), [4, 2, 2, 1, 1, 1, 1])
+        return Accident(self._random.randint(1, STEPS_OF_A_DEPLOY), happen)
 
     def _after_loss(self):
         world = self._world
@@ -236,7 +237,9 @@ class Sequence:
 
     def _versions_in(self, project):
         services = project.services if project else {}
-        return {name: self._world.versions[services[name].image.fingerprint] if name in services else None for name in APPS}
+        return {
+            name: self._world.versions[services[name].image.fingerprint] if name in services else None for name in APPS
+        }
 
     def _check_runs(self, versions, claim, *, is_whole=True):
         world = self._world

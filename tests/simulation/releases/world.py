@@ -31,7 +31,8 @@ from tests.simulation.releases.scheduler import Process, Scheduler
 PROJECT = "shop"
 MAX_COMMAND_S = 900
 MAX_CALLS = 100_000
-CHANGES = ("compose_create", "start", "stop", "update_container", "remove_container", "load_image", "run", "send")
+STEPS = ("compose_create", "start", "stop", "update_container", "record")
+"""A call is a step if it is one of these, or the first after a message."""
 
 NAMED_VOLUME = {"type": "volume", "source": "db", "target": "/data"}
 ANONYMOUS_VOLUME = {"type": "volume", "target": "/data"}
@@ -49,12 +50,13 @@ def site(name):
 
 @dataclass(eq=False)
 class Command(Process):
-    """One run of rosterctl. It has no `exit_code` if it was killed. `steps` counts its calls that change a host."""
+    """One run of rosterctl. It has no `exit_code` if it was killed."""
 
     output: str = ""
     exit_code: int | None = None
     steps: int = 0
     calls: int = 0
+    has_printed: bool = False
 
     @property
     def last_line(self):
@@ -63,6 +65,7 @@ class Command(Process):
     def write(self, text):
         if not self.is_dead:
             self.output += text
+            self.has_printed = True
 
     def flush(self):
         pass
@@ -119,7 +122,7 @@ class World:
         self.versions[fingerprint_of(self.images[image])] = version
         return version
 
-    def deploy(self, *named, accidents=(), watch_s=None, **options):
+    def deploy(self, *named, accidents=(), watch_s=3, **options):
         def release(releaser):
             project, archives = self._read_checkout()
             releaser.supplies.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
@@ -130,7 +133,7 @@ class World:
         return self._run(release, Options(Judging(wait_s=20, watch_s=watch_s), yes=True, **options), accidents)
 
     def roll_back(self, number=None, *, accidents=(), **options):
-        options = Options(Judging(wait_s=20, is_rollback=True), yes=True, **options)
+        options = Options(Judging(wait_s=20, watch_s=3, is_rollback=True), yes=True, **options)
         return self._run(lambda releaser: releaser.roll_back(number), options, accidents)
 
     def wait(self, seconds):
@@ -186,7 +189,8 @@ class World:
     def _run(self, action, options, accidents):
         def on_call(call):
             command.calls += 1
-            command.steps += call in CHANGES
+            command.steps += call in STEPS or command.has_printed
+            command.has_printed = False
             assert command.calls < MAX_CALLS, f"it is in a loop:\n{command.output[-2000:]}"
             for accident in accidents:
                 if accident.is_due(command):
