@@ -19,7 +19,7 @@ services:
   web:
     image: app
     secrets: [key]
-    environment: ["KEY=${KEY}"]
+    environment: ["KEY=${KEY}", OPTIONAL]
     volumes: ["./data:/a", "${PWD}/data/in:/b:ro", "/srv:/c", "./compose.yaml:/d:ro"]
     x-rosterd: {hosts: [ssh://web2]}
 """
@@ -38,7 +38,7 @@ def test_named_file_is_read_without_its_override():
     targets, config, written = checkout.read()
     sources = Sources(config, written, checkout.variable)
     assert targets.urls == ["ssh://web1", "ssh://web2"]
-    assert config["services"]["web"]["environment"] == {"KEY": "a$b"}
+    assert config["services"]["web"]["environment"] == {"KEY": "a$b", "OPTIONAL": None}
     assert [each.store for each in sources.mounts["web"]] == [
         (Storage.DATA, "data"),
         (Storage.DATA, "data/in"),
@@ -56,7 +56,8 @@ def test_named_file_is_read_without_its_override():
         (".env", "", "KEY"),
         (".env", "KEY=1\nCOMPOSE_PROJECT_NAME=dev", "-p"),
         (".env", "KEY=1\nCOMPOSE_PROFILES=debug", "--profile"),
-        ("compose.yaml", PROJECT.replace("KEY=${KEY}", "PASSED_ON"), "PASSED_ON"),
+        ("compose.yaml", PROJECT.replace("hosts: [ssh://web2]", "kind: php"), "one of app"),
+        ("compose.yaml", PROJECT.replace("hosts: [ssh://web2]", "snapshot: [a]"), "true, false"),
         ("compose.yaml", PROJECT.replace("name: shop", ""), "name:"),
         ("compose.yaml", PROJECT.replace("x-rosterd", "x-roster"), "write x-rosterd"),
         ("compose.yaml", PROJECT.replace("hosts", "host"), "use hosts"),

@@ -100,7 +100,7 @@ class Checkout:
             if 0 in (service.get("scale"), service.get("deploy", {}).get("replicas")):
                 del config["services"][name]
         if targets.urls != [OWN_ENGINE]:
-            problems = [*self._unasked_files(), *_unset_variables(config, resolved.stderr)]
+            problems = [*self._unasked_files(), *_unset_variables(resolved.stderr)]
             if problems:
                 raise Refused("\n".join(problems))
         return targets, config, written
@@ -216,11 +216,8 @@ def _texts_in(content: str | bytes) -> Document:
         raise Refused("cannot find `name:` in the Compose file: name the project with -p") from None
 
 
-def _unset_variables(config: Document, warnings: str) -> Iterator[str]:
-    names = set(_UNSET.findall(warnings))
-    for service in config["services"].values():
-        names.update(name for name, value in service.get("environment", {}).items() if value is None)
-    for name in sorted(names):
+def _unset_variables(warnings: str) -> Iterator[str]:
+    for name in sorted(set(_UNSET.findall(warnings))):
         yield f"the variable {name} is not set: set it, name its file with --env-file, or write ${{{name}:-DEFAULT}}"
 
 
@@ -236,15 +233,19 @@ def _extension(section: Document, where: str, keys: Collection[str]) -> Document
         name = f"{where}{EXTENSION}.{key}"
         if key not in keys:
             raise Refused(f"{name} is not known: use {', '.join(keys)}")
-        if key in _CHOICES:
-            if value not in _CHOICES[key]:
-                raise Refused(f"{name} is {value!r}: write one of {', '.join(_CHOICES[key])}")
-        elif key == "addresses":
-            if not isinstance(value, dict) or not _are_words(list(value.values())):
-                raise Refused(f"{name} needs a different address for each host, such as `ssh://web1: 10.8.0.1`")
-        elif not isinstance(value, list) or not _are_words(value):
-            raise Refused(f"{name} needs a list of different hosts, such as [ssh://web1, ssh://web2]")
+        _check_value(name, key, value)
     return extension
+
+
+def _check_value(name: str, key: str, value: object) -> None:
+    if key in _CHOICES:
+        if value not in _CHOICES[key]:
+            raise Refused(f"{name} is {value!r}: write one of {', '.join(_CHOICES[key])}")
+    elif key == "addresses":
+        if not isinstance(value, dict) or not _are_words(list(value.values())):
+            raise Refused(f"{name} needs a different address for each host, such as `ssh://web1: 10.8.0.1`")
+    elif not isinstance(value, list) or not _are_words(value):
+        raise Refused(f"{name} needs a list of different hosts, such as [ssh://web1, ssh://web2]")
 
 
 def _are_words(values: list[object]) -> bool:

@@ -140,6 +140,21 @@ class Service:
         return {name: value for name, value in self.definition.get("environment", {}).items() if value is not None}
 
     @property
+    def unset_variables(self) -> list[str]:
+        """Those that the file lists without a value, and that have none where it was read."""
+        return sorted(self.definition.get("environment", {}).keys() - self.environment.keys())
+
+    @property
+    def restart(self) -> str:
+        """Its restart policy, in either spelling; empty if the file has none."""
+        policy = self.definition.get("deploy", {}).get("restart_policy", {})
+        return str(policy.get("condition") or self.definition.get("restart", ""))
+
+    @property
+    def networks(self) -> set[str]:
+        return set() if "network_mode" in self.definition else set(self.definition.get("networks", ["default"]))
+
+    @property
     def needs(self) -> dict[str, str]:
         """The services that it depends on, each with its condition."""
         return {name: each["condition"] for name, each in self.definition.get("depends_on", {}).items()}
@@ -176,6 +191,14 @@ class Service:
         ports = (Port(each.get("host_ip", ""), int(each["published"]), each["protocol"]) for each in published)
         return [port for port in ports if port.number]
 
+    def publishes_at(self, address: str) -> bool:
+        return any(port.listens_at(address) for port in self.fixed_ports)
+
+    @property
+    def renumbers_ports(self) -> bool:
+        """An app dials one port on all hosts. On another host, that one may then be another project's database."""
+        return all(port.get("published") != str(port["target"]) for port in self.definition.get("ports", ()))
+
     @property
     def order(self) -> str:
         return str(self.definition.get("deploy", {}).get("update_config", {}).get("order", ""))
@@ -191,15 +214,12 @@ class Service:
             return "it has a fixed address"
         if self.order == "stop-first":
             return "its update_config says so"
-        if self.order == "start-first":
-            return ""
         if self.takes_snapshot:
             return "its data is copied for a snapshot"
-        if written:
-            return f"it may write {written[0]} (if two copies may, set deploy.update_config.order: start-first)"
-        if "container_name" in self.definition:
-            return "it has a container_name (if two copies may run, set deploy.update_config.order: start-first)"
-        return ""
+        if self.order == "start-first" or not (written or "container_name" in self.definition):
+            return ""
+        doubt = f"it may write {written[0]}" if written else "it has a container_name"
+        return f"{doubt} (if two copies may, set deploy.update_config.order: start-first)"
 
     def connects_to(self, other: str) -> bool:
         """Return whether it depends on a service, or has that name as a host in a variable."""

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project.model import APP, COMPLETED, Kind, Mount, Project, Service, Storage
 
 _OF_SOCKETS: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
 _IN_BACKGROUND: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat)", re.IGNORECASE)
@@ -30,7 +30,7 @@ def proxies_of(project: Project, service: Service) -> list[str]:
     """Return the services that pass requests on to this one, and may look its address up only at their start."""
     if service.kind is Kind.MIGRATION:
         return []
-    sites = _sites_before(project, service) if service.kind is Kind.WORKER else {}
+    sites = sites_of(project, service)
     proxies = []
     for name, other in project.services.items():
         if name == service.name or other.kind is Kind.MIGRATION:
@@ -75,7 +75,24 @@ def guesses(project: Project) -> Iterator[tuple[str, str]]:
         yield service.name, f"counts as data, since {reason}. {remedy}"
 
 
-def works_in_background(service: Service) -> bool:
+def may_prepare_sites(project: Project, service: Service) -> bool:
+    """Return whether a worker looks like an init job, for which an app may wait without a depends_on."""
+    is_lasting = service.restart in ("always", "unless-stopped", "any") or _works_in_background(service)
+    follows_migration = COMPLETED in service.needs.values()
+    return not is_lasting and not follows_migration and not needs_site(project, service)
+
+
+def needs_site(project: Project, service: Service) -> bool:
+    """Return whether a service is a part of a unit, or uses one, also by way of others."""
+    reached = [service]
+    for user in reached:
+        if user.kind is Kind.SITE or sites_of(project, user):
+            return True
+        reached += [other for name, other in project.services.items() if user.uses(name) and other not in reached]
+    return False
+
+
+def _works_in_background(service: Service) -> bool:
     return bool(_IN_BACKGROUND.search(service.name))
 
 
@@ -95,7 +112,7 @@ def _sites_before(project: Project, service: Service) -> dict[str, str]:
 def _why_behind(site: Service, service: Service) -> str:
     if service.name in site.upstreams:
         return f"the configuration of {site.name} passes requests to it"
-    if not site.uses(service.name) or works_in_background(service):
+    if not site.uses(service.name) or _works_in_background(service):
         return ""
     if site.image.fingerprint == service.image.fingerprint:
         return f"{site.name} uses it, and they share an image"

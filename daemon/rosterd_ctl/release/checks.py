@@ -6,13 +6,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Document, Kind, Mount, Port, Service, Storage
+from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
+from rosterd_ctl.release import reach
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.placement import shipped_path
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
 from rosterd_node.tag_names import ALLOW, RULES
+from rosterd_node.tags import switch
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "use_api_socket")
 """These need Compose to start and stop the container, and a release has it only create one."""
@@ -37,11 +39,30 @@ def obstacles(wanted: Definitions, service: Service, host: HostState, started: C
         if service.definition.get(key):
             yield f"a release does not apply `{key}`: do that in the image's entrypoint, or in a migration"
     yield from _moved_mounts(wanted, service, host)
-    yield from _unreachable(wanted, service, host, started)
+    yield from reach.obstacles(wanted, service, host, started)
     yield from _attachments(wanted, service, host)
     yield from _taken(service, host)
+    for other, problem in shared_routes(wanted.project, service):
+        if Kind.MIGRATION not in (service.kind, other.kind) and not _run_with_one_route(wanted, service, other):
+            yield problem
     yield from _networks(wanted, service, host)
     yield from _volumes(wanted, service, host)
+
+
+def lost_variables(service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
+    """An optional variable that has had a value is more likely missing from this machine than meant to go."""
+    had = {name for name, value in released.environment.items() if value} if released else set()
+    for host in hosts:
+        for container in host.present(service.name):
+            of_image = host.image_environments.get(container.image_id, {})
+            had.update(name for name, value in container.environment.items() - of_image.items() if value)
+    if released:  # Docker's client sets a proxy's variables by itself
+        had.difference_update(released.unset_variables)
+    for name in sorted(had.intersection(service.unset_variables)):
+        yield (
+            f"the variable {name} is not set, and would lose its value: set it, name its file with --env-file, "
+            "or remove it from `environment`"
+        )
 
 
 def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
@@ -97,26 +118,6 @@ def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Ite
                 )
 
 
-def _unreachable(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
-    for other in wanted.remote_needs(service, host):
-        if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
-            continue  # nothing listens there, so this is only an order of starts
-        there = wanted.placement.hosts[other.name][0]
-        cause = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}"
-        applied = [port for each in there.present(other.name) for port in each.ports]
-        renumbered = [
-            each for each in other.definition.get("ports", ()) if each.get("published") != str(each["target"])
-        ]
-        if not any(port.listens_at(there.address) for port in other.fixed_ports):
-            number = next(iter(other.offered_ports), "PORT")
-            yield f'{cause}: give {other.name} `ports: ["{there.address}:{number}:{number}"]`, if that is private'
-        elif len(renumbered) == len(other.definition["ports"]):
-            # The app dials one port on all hosts. On the other host, that one may be another project's database.
-            yield f"{cause}: let {other.name} listen on the port that it publishes, and write that number on both sides"
-        elif other.name not in started and not any(port.listens_at(there.address) for port in applied):
-            yield f"{cause}: run `rosterctl deploy {other.name}` first, which restarts it with its published port"
-
-
 def _attachments(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
     linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
     for other in wanted.project.services.values():
@@ -140,6 +141,35 @@ def _taken(service: Service, host: HostState) -> Iterator[str]:
         if other.is_running and (shared := _routes(service.labels) & _routes(other.labels)):
             owner = other.labels.get(PROJECT, other.name)
             yield f"{owner} on {host.name} serves {min(shared)} already: give this site another name in {PREFIX}hosts"
+
+
+def shared_routes(project: Project, service: Service) -> Iterator[tuple[Service, str]]:
+    """Yield the other services with a route of this one, as when they inherit its labels through a YAML anchor."""
+    routes = _enabled_routes(service.labels)
+    others = [other for other in project.services.values() if other.name != service.name]
+    others = [other for other in others if routes & _enabled_routes(other.labels)]
+    for other in others:
+        route = min(routes & _enabled_routes(other.labels))
+        yield (
+            other,
+            (
+                f"it shares the route {route} with {', '.join(sharer.name for sharer in others)}: give each service "
+                f"that is not the site `labels: []`, or the label {PREFIX}enable=false"
+            ),
+        )
+
+
+def _run_with_one_route(wanted: Definitions, one: Service, other: Service) -> bool:
+    def running_routes(service: Service) -> set[str]:
+        containers = (found for host in wanted.placement.hosts[service.name] for found in host.running(service.name))
+        return {route for container in containers for route in _enabled_routes(container.labels)}
+
+    return bool(running_routes(one) & running_routes(other))
+
+
+def _enabled_routes(labels: Mapping[str, str]) -> set[str]:
+    others = dict(labels)
+    return set() if switch(others.pop(f"{PREFIX}enable", "true")) is False else _routes(others)
 
 
 def _routes(labels: Mapping[str, str]) -> set[str]:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from rosterd_ctl.project.model import Document, Mount, Project, Service, Storage
+from rosterd_ctl.project.model import Document, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.release.placement import Placement, mounts_on
-from rosterd_ctl.remote.running import DIGEST, IMAGE, RELEASE, HostState
+from rosterd_ctl.remote.running import DIGEST, IMAGE, PEERS, RELEASE, HostState
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +25,31 @@ class Definitions:
         """Return the services that this one connects to, and that do not run on its host."""
         others = (each for name, each in self.project.services.items() if host not in self.placement.hosts[name])
         return [each for each in others if service.connects_to(each.name)]
+
+    def remote_peers(self, service: Service, host: HostState) -> list[Service]:
+        """Return the services of other hosts that this one could connect to, if they ran on its own."""
+        peers = []
+        for name, other in sorted(self.project.services.items()):
+            hosts = self.placement.hosts[name]
+            if hosts and host not in hosts and other.kind is not Kind.MIGRATION and other.networks & service.networks:
+                peers.append(other)
+        return peers
+
+    def further_names(self, service: Service, host: HostState) -> dict[str, str]:
+        """Return the address of each published peer to which the file shows no connection."""
+        own = {re.split(r"[=:]", entry)[0] for entry in service.definition.get("extra_hosts", ())}
+        names = {}
+        for other in self.remote_peers(service, host):
+            address = self.placement.hosts[other.name][0].address
+            is_named = other.name in own or service.connects_to(other.name)
+            if other.publishes_at(address) and not other.renumbers_ports and not is_named:
+                names[other.name] = address
+        return names
+
+    def matches(self, labels: Mapping[str, str], service: Service, host: HostState) -> bool:
+        """The further names are no part of the digest, so that a container of 0.5.0 stays current without them."""
+        has_peers = labels.get(PEERS) in (None, json.dumps(self.further_names(service, host)))
+        return (has_peers or service.kind is Kind.DATA) and labels.get(DIGEST) == self.digest(service, host)
 
     def digest(self, service: Service, host: HostState) -> str:
         """Return what is equal for two containers exactly if nothing of the service has changed between them."""
@@ -58,12 +85,15 @@ class Definitions:
     def _service(self, service: Service, host: HostState, release: int) -> Document:
         definition = service.of_container
         marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
+        names = self.further_names(service, host)
+        marks[PEERS] = json.dumps(names)
         definition["labels"] = definition.get("labels", {}) | marks
         definition["image"] = service.image.tag_in(self.project.name)
         definition["pull_policy"] = "never"
         definition["environment"] = service.environment
         definition["volumes"] = [*definition.get("volumes", ()), *map(self._volume, self.mounts(service, host))]
         definition["extra_hosts"] = [*definition.get("extra_hosts", ()), *self._extra_hosts(service, host)]
+        definition["extra_hosts"] += (f"{name}:{address}" for name, address in names.items())
         definition.pop("depends_on", None)  # the plan has the order, across hosts
         # The old container has the name until the release is kept.
         if (name := definition.pop("container_name", "")) and "networks" in definition:

@@ -121,6 +121,10 @@ class History:
     def last_start_of(self, service: str) -> Release | None:
         return next((release for release in reversed(self.standing) if service in release.hosts), None)
 
+    def is_job(self, service: str) -> bool:
+        release = self.last_start_of(service)
+        return release is not None and service in release.completed
+
     def hosts_of(self, service: str) -> tuple[str, ...]:
         release = self.last_start_of(service)
         return release.hosts[service] if release else ()

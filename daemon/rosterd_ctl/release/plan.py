@@ -11,12 +11,12 @@ from graphlib import TopologicalSorter
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
-from rosterd_ctl.release import checks
+from rosterd_ctl.release import checks, notes
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History
-from rosterd_ctl.release.placement import place, shipped_path
-from rosterd_ctl.remote.running import CONFIG_HASH, DIGEST, Container, HostState
+from rosterd_ctl.release.placement import place
+from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
 
 
@@ -236,7 +236,7 @@ class _Planner:
         has_passed = service.kind is Kind.DATA or any(
             each.number == container.release for each in self._history.standing
         )
-        return has_passed and container.labels.get(DIGEST) == self._wanted.digest(service, host)
+        return has_passed and self._wanted.matches(container.labels, service, host)
 
     def _replicas(self, service: Service, host: HostState) -> int:
         """Without a number in the file, a service that was scaled by hand keeps its size."""
@@ -290,7 +290,8 @@ class _Planner:
         data = [service for service in due if service.kind is Kind.DATA]
         needed = [needed for service in due for needed in self._prerequisites(service)]
         migrations = [service for service in needed if service.kind is Kind.MIGRATION]
-        for service in (*data, *migrations, *due):
+        migrations += (service for service in due if service.kind is Kind.MIGRATION)
+        for service in (*data, *migrations, *filter(self._is_init_job, due), *due):
             add(service)
         return list(steps.values())
 
@@ -298,6 +299,12 @@ class _Planner:
         replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
         proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
         return Step(self._action(service), service, replicas, proxies=proxies)
+
+    def _is_init_job(self, service: Service) -> bool:
+        """With Compose it would start together with the sites, so an app may wait for it without saying so."""
+        if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
+            return False
+        return units.may_prepare_sites(self._project, service)
 
     def _changed_apps(self, site: Service) -> list[Service]:
         changed = {app.name: app for app in units.apps_of(self._project, site) if not self._is_current(app)}
@@ -362,12 +369,18 @@ class _Planner:
                     f"{service.name}: {each}" for each in checks.of_renaming(self._wanted, service, departing)
                 )
             obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
+            obstacles += (f"{service.name}: {lost}" for lost in self._lost_variables(service))
             for host in self._placed[service.name]:
                 obstacles += (
                     f"{service.name}: {each}" for each in checks.obstacles(self._wanted, service, host, names)
                 )
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
+
+    def _lost_variables(self, service: Service) -> Iterator[str]:
+        """A rollback, and a deploy to this machine's own engine, only ask about them."""
+        if not self._request.is_rollback and any(host.url for host in self._hosts):
+            yield from checks.lost_variables(service, self._hosts, self._released.services.get(service.name))
 
     def _left_on_old_image(self, created: Sequence[Service]) -> set[str]:
         """Return the services of other profiles that run an image which this release replaces."""
@@ -396,16 +409,11 @@ class _Planner:
         for name in sorted(self._request.inactive):
             if any(host.running(name) for host in self._hosts):
                 yield f"{name} runs, and stays as it is: to release it too, give its --profile"
-        for service in created:
-            yield from (f"{service.name}: {each}" for each in checks.label_warnings(self._project.name, service))
-        for service in self._services.values():
-            for host in self._placed[service.name]:
-                for mount, placed in zip(service.mounts, self._wanted.mounts(service, host), strict=True):
-                    where = f"{placed.source} on {host.name}"
-                    if mount.storage is Storage.DATA and service in created:
-                        yield f"the folder {mount.source!r} is data, and lies at {where}"
-                    elif mount.storage is Storage.SEEDED and placed.source != shipped_path(self._project.name, mount):
-                        yield f"{mount.source} is not sent, since an app may have written {where}: to send it, add :ro"
+        if any(service.kind is Kind.SITE for service in created):
+            for job in filter(self._is_init_job, created):
+                yield f"{job.name} may be an init job, and starts before the sites. If it needs one, add a depends_on"
+        yield from notes.of_services(self._wanted, created, self._history)
+        yield from notes.of_unused_hosts(self._wanted, [host for host in self._hosts if host.url in self._request.urls])
 
     def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
         layout = self._history.layout

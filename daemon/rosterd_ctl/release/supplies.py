@@ -9,6 +9,7 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import RELEASE_IMAGES, Image, Service
 from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.folders import prepare_folders
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.placement import shipped_path
 from rosterd_ctl.remote import images
@@ -49,6 +50,7 @@ class Supplies:
         for service in services:
             for name, digest, path in self._files_of(wanted, service):
                 hosts[name].ship(path, self._find_files(digest, path))
+        prepare_folders(wanted, services, self._hosts)
 
     def prune(self, history: History, locks: Sequence[Lock]) -> None:
         """Remove the images and files to which no rollback can return."""

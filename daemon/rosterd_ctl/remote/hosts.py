@@ -8,10 +8,12 @@ import json
 import posixpath
 import sys
 import tarfile
+import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
+from itertools import islice
 from typing import Final
 
 from docker.errors import APIError
@@ -102,6 +104,34 @@ class Host:
                 tar.addfile(tarfile.TarInfo(f"{posixpath.basename(path)}.whole"))
             self.engine.api.put_archive(window, folder, marked.getvalue())
 
+    def give_folder(self, path: str, owner: tuple[int, int], mode: int) -> None:
+        """Create a folder, or hand over an empty one of root's. Any other stays as it is."""
+        entry, archive = tarfile.TarInfo(posixpath.relpath(path, ROOT)), io.BytesIO()
+        entry.type, entry.mode, entry.mtime = tarfile.DIRTYPE, mode, int(time.time())
+        entry.uid, entry.gid = owner
+        with tarfile.open(fileobj=archive, mode="w") as tar:
+            tar.addfile(entry)
+        with self.engine.mounted(self.image, ROOT) as window:
+            if self._is_unused(window, path):
+                self.engine.api.put_archive(window, ROOT, archive.getvalue())
+
+    def _is_unused(self, window: str, path: str) -> bool:
+        """Read only the start of the folder's archive, since it may be a large database."""
+        api = self.engine.api
+        params, headers = {"path": path}, {"Accept-Encoding": "identity"}
+        url = self._archive_url(window)
+        with api.get(url, params=params, headers=headers, stream=True, timeout=api.timeout) as response:
+            if response.status_code == HTTPStatus.NOT_FOUND:
+                return True
+            response.raise_for_status()
+            with tarfile.open(fileobj=response.raw, mode="r|") as tar:
+                folder, *content = islice(tar, 2)
+        return folder.isdir() and (folder.uid, folder.gid, folder.mode & 0o777) == (0, 0, 0o755) and not content
+
+    def _archive_url(self, window: str) -> str:
+        api = self.engine.api
+        return f"{api.base_url}/v{api.api_version}/containers/{window}/archive"
+
     def last_lines(self, container: str) -> str:
         lines = self.engine.api.logs(container, tail=30).decode(errors="replace").splitlines()
         return "\n".join(f"  | {line}" for line in lines or ["(none)"])
@@ -112,8 +142,7 @@ class Host:
     def changed_at(self, window: str, path: str) -> float | None:
         """The SDK has no call for the status of a file alone, and this one may be a large database."""
         api = self.engine.api
-        url = f"{api.base_url}/v{api.api_version}/containers/{window}/archive"
-        response = api.head(url, params={"path": path}, timeout=api.timeout)
+        response = api.head(self._archive_url(window), params={"path": path}, timeout=api.timeout)
         if response.status_code == 404:
             return None
         response.raise_for_status()

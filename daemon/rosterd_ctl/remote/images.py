@@ -6,12 +6,14 @@ import contextlib
 import hashlib
 import json
 import posixpath
+import re
 import secrets
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 from typing import IO, Final
@@ -23,7 +25,8 @@ from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document, Image
-from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.project.upstreams import upstreams_in
+from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.image_archive import write_without_layers
 from rosterd_node.registrar.containers import exposed_ports
 
@@ -70,13 +73,57 @@ def find(engine: Engine, fingerprint: str, likely_name: str) -> str | None:
     return None
 
 
+@contextlib.contextmanager
+def _opened(engine: Engine, image: str) -> Iterator[str]:
+    """Yield a container that never runs, through which the files of an image are read."""
+    container = engine.api.create_container(image, entrypoint=["true"], network_disabled=True)["Id"]
+    try:
+        yield container
+    finally:
+        engine.api.remove_container(container, v=True, force=True)
+
+
+def ids_of_user(engine: Engine, image: str, user: str) -> tuple[int, int]:
+    """Return the uid and gid with which an image runs. `user` is that of the Compose file, if it has one."""
+    user = user or (engine.inspect_image(image)["Config"] or {}).get("User", "")
+    if not user:
+        return 0, 0
+    with _opened(engine, image) as container:
+        passwd, group = (engine.read(container, path) or b"" for path in ("/etc/passwd", "/etc/group"))
+    return ids_in(user, passwd.decode(errors="replace"), group.decode(errors="replace"))
+
+
+def ids_in(user: str, passwd: str, groups: str) -> tuple[int, int]:
+    """Resolve `USER[:GROUP]` as Docker does. An unknown name counts as root, and Docker reports it at the start."""
+    uid, _, gid = user.partition(":")
+    for name, number, own_group in re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+):(\d+)", passwd):
+        if uid in (name, number):
+            uid, gid = number, gid or own_group
+            break
+    gid = dict(re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+)", groups)).get(gid, gid)
+    return int(uid) if uid.isdecimal() else 0, int(gid) if gid.isdecimal() else 0
+
+
 # --- on this machine ---------------------------------------------------------------------------------------------
 
 
 def prepare(local: Engine, config: Document, platform: str) -> tuple[dict[str, Image], dict[str, str]]:
     """Build or pull the images. Return that of each service, and the local id for each fingerprint."""
+    services = config["services"]
+    names = {name: service.get("image", f"{config['name']}-{name}") for name, service in services.items()}
+    references = _obtain(local, config, names, platform)
+    inspected = {name: local.inspect_image(reference) for name, reference in references.items()}
+    built = {names[name] for name, service in services.items() if "build" in service}
+    images = {}
+    for service, name in names.items():
+        image = _image(name, inspected[name], is_built=name in built)
+        images[service] = replace(image, upstreams=_upstreams(local, inspected[name], services[service]))
+    return images, {fingerprint_of(image): image["Id"] for image in inspected.values()}
+
+
+def _obtain(local: Engine, config: Document, names: Mapping[str, str], platform: str) -> dict[str, str]:
+    """Return a reference for each name of an image. Equal builds are made once."""
     project, services = config["name"], config["services"]
-    names = {name: each.get("image", f"{project}-{name}") for name, each in services.items()}
     builders: dict[str, Document] = {}
     references: dict[str, str] = {}
     for name in sorted(services, key=lambda name: "build" not in services[name]):
@@ -89,15 +136,25 @@ def prepare(local: Engine, config: Document, platform: str) -> tuple[dict[str, I
             references[names[name]] = names[name]
             continue
         build = {key: value for key, value in build.items() if key not in ("tags", "platforms")}
-        builder = {"image": f"{BUILDS}:{project}.{name}", "build": build, "platform": wanted}
-        same = (each for each in builders.values() if (each["build"], each["platform"]) == (build, wanted))
-        references[names[name]] = (next(same, None) or builders.setdefault(name, builder))["image"]
+        builder = {"build": build, "platform": wanted}
+        first = next((other for other, known in builders.items() if builder.items() <= known.items()), name)
+        references[names[name]] = f"{BUILDS}:{project}.{first}"
+        builders[first] = builder | {"image": references[names[name]]}
     if builders:
         compose.build({"name": project, "services": builders, "secrets": config.get("secrets", {})})
-    inspected = {name: local.inspect_image(reference) for name, reference in references.items()}
-    built = {names[name] for name, each in services.items() if "build" in each}
-    images = {service: _image(name, inspected[name], is_built=name in built) for service, name in names.items()}
-    return images, {fingerprint_of(each): each["Id"] for each in inspected.values()}
+    return references
+
+
+def _upstreams(local: Engine, inspected: Document, service: Document) -> frozenset[str]:
+    """Read the configuration that is built into the image of a service, if that service runs nginx."""
+    config = inspected["Config"] or {}
+    command = [*(service.get("entrypoint") or ()), *(service.get("command") or ())]
+    of_image = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    if not any("nginx" in word.lower() for word in command or of_image):
+        return frozenset()
+    with _opened(local, inspected["Id"]) as container:
+        archive = local.archive(container, "/etc/nginx")
+    return frozenset(upstreams_in(files_in(archive).values()) if archive else ())
 
 
 def _fetch(local: Engine, service: Document, platform: str) -> Document | None:

@@ -16,6 +16,7 @@ CONFIG_HASH: Final = "com.docker.compose.config-hash"
 RELEASE: Final = "org.rosterd.release"
 IMAGE: Final = "org.rosterd.image"
 DIGEST: Final = "org.rosterd.digest"
+PEERS: Final = "org.rosterd.peers"
 
 ROOT: Final = "/var/lib/rosterctl"
 

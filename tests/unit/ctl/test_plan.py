@@ -142,6 +142,7 @@ def test_changed_secret_is_asked_about(world):
     [
         ({}, False),
         ({"container_name": "shop"}, True),
+        ({"container_name": "shop", "deploy": {"update_config": {"order": "start-first"}}}, False),
         ({"ports": [port(2222)]}, True),
         ({"ports": [{"target": 8000, "protocol": "tcp"}]}, False),
         ({"deploy": {"update_config": {"order": "stop-first"}}}, True),
