@@ -13,7 +13,9 @@ from typing import Final
 from rosterd_ctl.project.model import APP, COMPLETED, Kind, Mount, Project, Service, Storage
 
 _OF_SOCKETS: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
-_IN_BACKGROUND: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat)", re.IGNORECASE)
+_IN_BACKGROUND: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat|backup)", re.IGNORECASE)
+_OF_JOBS: Final = re.compile(r"(?<![a-z])(init|setup|migrat|seed|collectstatic)", re.IGNORECASE)
+_FOR_EVER: Final = ("always", "unless-stopped", "any")
 _DATABASE_PORTS: Final = frozenset((1433, 3306, 5432, 5672, 5984, 6379, 7687, 8086, 8123, 9042, 9200, 26257, 27017))
 
 
@@ -57,32 +59,30 @@ def with_apps(project: Project, known_data: Collection[str]) -> Project:
 
 def guesses(project: Project) -> Iterator[tuple[str, str]]:
     """Yield each service whose kind is in doubt, with the reason for the guess and the key that overrides it."""
-    app_images = {}
     for name, service in project.services.items():
         for site, reason in sites_of(project, service).items():
-            app_images[service.image.fingerprint] = name
             if not service.declared_kind:
                 yield name, f"is the app behind {site}, since {reason}. If not, set its x-rosterd.kind: worker, or data"
     for service in _guessed_data(project):
         if sites := _sites_before(project, service):
             reason = _why_data(project, service) or "it was released as data"
             remedy = f"If it is the app behind {min(sites)}, and may be rolled back, set its x-rosterd.kind: app"
-        else:
+        elif _DATABASE_PORTS.isdisjoint(service.offered_ports):
             reason = f"it writes {_own_data(service, [])}"
-            remedy = "To release it with the rest, set its x-rosterd.kind: worker"
-            if service.image.fingerprint not in app_images and not _DATABASE_PORTS.isdisjoint(service.offered_ports):
-                continue
+            remedy = "If it is no database, and may be rolled back, set its x-rosterd.kind: worker"
+        else:
+            continue
         yield service.name, f"counts as data, since {reason}. {remedy}"
 
 
 def may_prepare_sites(project: Project, service: Service) -> bool:
     """Return whether a worker looks like an init job, for which an app may wait without a depends_on."""
-    is_lasting = service.restart in ("always", "unless-stopped", "any") or _works_in_background(service)
+    is_lasting = service.restart in _FOR_EVER or _works_in_background(service)
     follows_migration = COMPLETED in service.needs.values()
-    return not is_lasting and not follows_migration and not needs_site(project, service)
+    return not is_lasting and not follows_migration and not _needs_site(project, service)
 
 
-def needs_site(project: Project, service: Service) -> bool:
+def _needs_site(project: Project, service: Service) -> bool:
     """Return whether a service is a part of a unit, or uses one, also by way of others."""
     reached = [service]
     for user in reached:
@@ -112,9 +112,14 @@ def _sites_before(project: Project, service: Service) -> dict[str, str]:
 def _why_behind(site: Service, service: Service) -> str:
     if service.name in site.upstreams:
         return f"the configuration of {site.name} passes requests to it"
-    if not site.uses(service.name) or _works_in_background(service):
+    if _works_in_background(service) or _OF_JOBS.search(service.name):
         return ""
-    if site.image.fingerprint == service.image.fingerprint:
+    has_same_image = site.image.fingerprint == service.image.fingerprint
+    if not site.uses(service.name):
+        has_unknown_upstreams = _is_nginx(site) and not site.upstreams
+        is_likely = has_unknown_upstreams and has_same_image and service.restart in _FOR_EVER
+        return f"{site.name} runs nginx from the same image" if is_likely else ""
+    if has_same_image:
         return f"{site.name} uses it, and they share an image"
     if shared := _shared_files(site, service):
         return f"{site.name} uses it, and they share {shared[0].target}"
@@ -157,6 +162,7 @@ def _shared_files(site: Service, service: Service) -> list[Mount]:
 
 
 def _is_nginx(service: Service) -> bool:
-    signs = [service.name, service.image.labels.get("maintainer", ""), *(mount.target for mount in service.mounts)]
+    signs = [service.name, service.image.labels.get("maintainer", "")]
+    signs += (mount.target for mount in service.mounts if mount.target.startswith("/etc/"))
     signs += service.definition.get("command", ())
     return any("nginx" in sign.lower() for sign in signs)

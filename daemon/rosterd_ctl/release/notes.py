@@ -44,14 +44,14 @@ def _of_created(wanted: Definitions, service: Service, started: Sequence[str]) -
         yield f"these variables are left unset: {', '.join(service.unset_variables)}"
     for host in wanted.placement.hosts[service.name]:
         yield from reach.warnings(wanted, service, host, started)
-    if _could_take_snapshot(wanted, service):
+    if _could_take_snapshot(service):
         yield (
             "an undo leaves its data as the new version has changed it. If all of its state lies in its own mounts, "
             "`x-rosterd: {snapshot: true}` takes that back too"
         )
 
 
-def _could_take_snapshot(wanted: Definitions, site: Service) -> bool:
+def _could_take_snapshot(site: Service) -> bool:
     """Do not suggest a key that would be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
         return False

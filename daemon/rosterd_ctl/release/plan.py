@@ -269,23 +269,16 @@ class _Planner:
         due = [service for kind in Kind for service in self._project.of_kind(kind) if self._is_due(service)]
 
         def add(service: Service) -> None:
-            for site in units.sites_of(self._project, service):
-                add(self._services[site])
-            # An app gets past this only if something that its site needs depends on it. It then starts alone.
             if service.name in begun:
                 return
             begun.add(service.name)
             apps = self._changed_apps(service)
-            unit = [*apps, service]
-            upstreams = [other for other in due if service.name in units.proxies_of(self._project, other)]
-            for needed in (*(needed for part in unit for needed in self._prerequisites(part)), *upstreams):
-                if needed not in unit:
-                    add(needed)
+            for earlier in self._before([*apps, service], due):
+                add(earlier)
+            # A missing app has started alone if something before its site depends on it.
             inside = tuple(self._step(app, site=service.name) for app in apps if app.name not in begun)
             begun.update(app.name for app in apps)
             steps[service.name] = replace(self._step(service), apps=inside)
-            for app in apps:
-                add(app)  # for its further sites
 
         data = [service for service in due if service.kind is Kind.DATA]
         needed = [needed for service in due for needed in self._prerequisites(service)]
@@ -294,6 +287,14 @@ class _Planner:
         for service in (*data, *migrations, *filter(self._is_init_job, due), *due):
             add(service)
         return list(steps.values())
+
+    def _before(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
+        """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
+        for part in unit:
+            yield from (needed for needed in self._prerequisites(part) if needed not in unit)
+            for other in due:
+                if part.name in units.proxies_of(self._project, other) and not units.sites_of(self._project, other):
+                    yield other
 
     def _step(self, service: Service, site: str = "") -> Step:
         replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}

@@ -108,12 +108,19 @@ def test_what_was_released_as_data_stays_data(world):
         ("rails", {}, ["front+rails"]),
         ("rails", {"kind": "worker"}, ["front", "rails"]),
         ("cron", {}, ["front", "cron"]),
+        ("seed", {}, ["front", "seed"]),
     ],
 )
 def test_service_of_the_same_image_is_the_app_unless_it_is_a_worker(world, name, options, expected):
     front = world.services["front"] | {"image": "app", "volumes": [], "depends_on": {name: STARTED}}
     world.services, world.urls = {"front": front, name: {"image": "app", "x-rosterd": options}}, ["web1"]
     assert units(changed(world)) == expected
+
+
+def test_nginx_with_a_generated_configuration_may_pass_requests_to_any_server_of_its_image(world):
+    world.services["front"] |= {"image": "app", "command": ["start-nginx"]}
+    world.services["sockets"] = {"image": "app", "restart": "always"}
+    assert units(changed(world)) == ["front+php+sockets"]
 
 
 def test_declared_app_without_data_runs_on_each_host_of_its_site(world):
@@ -128,9 +135,10 @@ def test_app_of_two_sites_is_replaced_once(world):
     assert (units(plan), plan.steps[0].apps[0].proxies) == (["front+php", "admin"], ("admin",))
 
 
-def test_app_starts_alone_if_something_between_it_and_the_site_needs_it(world):
+@pytest.mark.parametrize("condition", [STARTED, {"condition": COMPLETED}])
+def test_app_starts_alone_if_something_between_it_and_the_site_needs_it(world, condition):
     world.services["cache"] = {"image": "postgres", "depends_on": {"php": STARTED}}
-    world.services["front"]["depends_on"]["cache"] = STARTED
+    world.services["front"]["depends_on"]["cache"] = condition
     assert units(world.plan()) == ["php", "cache", "front"]
 
 
