@@ -71,9 +71,10 @@ def _contradictions(project: Project, service: Service) -> Iterator[str]:
         yield f"{key}, but no site uses it: name it in the depends_on of the site in front of it"
     if not service.takes_snapshot:
         return
+    unit = [service, *units.apps_of(units.with_apps(project, ()), service)]
     if service.kind is not Kind.SITE:
         yield f"only a site can have {EXTENSION}.snapshot: remove the key"
-    elif not any(mount.holds_data for mount in service.mounts):
+    elif not any(mount.holds_data for part in unit for mount in part.mounts):
         yield f"{EXTENSION}.snapshot finds no writable mount to copy: put the data into a volume, or remove the key"
     elif service.order == "start-first":
         yield f"{EXTENSION}.snapshot has to stop the site first: remove the key, or `order: start-first`"

@@ -7,7 +7,7 @@ from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
-from rosterd_ctl.release import reach
+from rosterd_ctl.release import reach, snapshot_checks
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.placement import shipped_path
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
@@ -47,6 +47,7 @@ def obstacles(wanted: Definitions, service: Service, host: HostState, started: C
             yield problem
     yield from _networks(wanted, service, host)
     yield from _volumes(wanted, service, host)
+    yield from snapshot_checks.obstacles(wanted, service, host)
 
 
 def lost_variables(service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:

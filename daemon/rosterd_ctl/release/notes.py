@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from rosterd_ctl.project.model import Kind, Service, Storage
-from rosterd_ctl.release import checks, reach
+from rosterd_ctl.release import checks, reach, snapshot_checks
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.placement import shipped_path
@@ -44,17 +45,24 @@ def _of_created(wanted: Definitions, service: Service, started: Sequence[str]) -
         yield f"these variables are left unset: {', '.join(service.unset_variables)}"
     for host in wanted.placement.hosts[service.name]:
         yield from reach.warnings(wanted, service, host, started)
-    if _could_take_snapshot(service):
+    if service.takes_snapshot and (bypass := snapshot_checks.bypass(wanted.project, service)):
+        yield f"an undo does not restore its snapshot by itself, since {bypass}"
+    if _could_take_snapshot(wanted, service):
         yield (
             "an undo leaves its data as the new version has changed it. If all of its state lies in its own mounts, "
             "`x-rosterd: {snapshot: true}` takes that back too"
         )
 
 
-def _could_take_snapshot(site: Service) -> bool:
+def _could_take_snapshot(wanted: Definitions, site: Service) -> bool:
     """Do not suggest a key that would be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
         return False
+    with_key = site.with_options({"snapshot": True})
+    project = replace(wanted.project, services=wanted.project.services | {site.name: with_key})
+    for host in wanted.placement.hosts[site.name]:
+        if any(snapshot_checks.obstacles(replace(wanted, project=project), with_key, host)):
+            return False
     return any(mount.holds_data for mount in site.mounts)
 
 

@@ -168,10 +168,20 @@ def test_comments_and_names_of_groups_are_no_upstreams():
         ("front", {"kind": "app"}),
         ("php", {"kind": "site"}),
         ("php", {"snapshot": "true"}),
-        ("front", {"snapshot": "true"}),
     ],
 )
 def test_key_that_cannot_apply_is_refused(world, name, options):
     world.services[name]["x-rosterd"] = options
     with pytest.raises(Refused, match=f"{name}: .*x-rosterd.{min(options)}"):
+        world.plan()
+
+
+def test_snapshot_needs_data_that_only_the_unit_writes(world):
+    world.services["front"]["x-rosterd"] = {"snapshot": "true"}
+    assert world.plan().steps[0].service.takes_snapshot
+    world.services["mail"] = dict(world.services["php"])
+    with pytest.raises(Refused, match="mail writes"):
+        world.plan()
+    world.services["php"]["volumes"] = []
+    with pytest.raises(Refused, match="no writable mount"):
         world.plan()
