@@ -19,12 +19,13 @@ CALL_S = 0.25
 
 
 class Machine:
-    """`retired` are the containers of which its agent tells the balancer."""
+    """`retired` are the containers of which its agent tells the balancer. `programs` answer further commands."""
 
     def __init__(self, name, root, scheduler):
         self.name, self.scheduler, self.docker = name, scheduler, Docker(name, root, scheduler)
         self.is_reachable, self.outages, self.system = True, 0, Process()
         self.retired, self.balancer, self._guards = set(), None, {}
+        self.programs = {}
         self.docker.build(REGISTRAR, "rosterd")
         self.docker.start(self.docker.add(AGENT, REGISTRAR, policy="always").id)
 
@@ -153,7 +154,7 @@ class FakeEngine(Engine):
         """Packing and unpacking would take a fifth of a simulation's time."""
         return self.api.read(container, path)
 
-    def execute(self, _container, command):
+    def execute(self, container, command):
         self.api.use("execute")
         match command:
             case ["python", "-m", "rosterd_node.hosts.retire", *ids]:
@@ -163,7 +164,7 @@ class FakeEngine(Engine):
                 return 0, json.dumps(self.api.machine.balancer.status()), ""
             case ["rosterd", "members", "--json"]:
                 return 0, json.dumps(self.api.machine.balancer.members()), ""
-        raise NotImplementedError(command)
+        return self.api.machine.programs[tuple(command)](container)
 
     def converse(self, _container, _command):
         pipe, machine = Pipe(self.api), self.api.machine
