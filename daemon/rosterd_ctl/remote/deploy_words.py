@@ -22,6 +22,8 @@ WRONG_USAGE: Final = 2
 
 _STEPS_ON_TRIAL: Final = ("await", "try", "arm", "warm", "switch", "watch", "passed")
 _PHASE_UNDONE: Final = 5
+_SUMMARIES: Final = ("done:", "failed: no container", "failed: the new", "failed: some new", "failed, but the new")
+"""These lines are not shown, since the release tells its outcome after a last look."""
 
 
 class NoAnswer(CtlError):
@@ -44,7 +46,9 @@ class Words:
             # That step has taken the switch back for a balancer's verdict.
             return self.ask(replace(report, engines=replace(report.engines, is_interrupted=True)), show)
         for line in errors.splitlines():
-            show(line.removeprefix("rosterd-deploy: "))
+            text = line.removeprefix("rosterd-deploy: ")
+            if not text.startswith(_SUMMARIES):
+                show(text)
         return _answer_in(output, report)
 
     def tell(self, message: Renew | Cancel) -> None:
