@@ -122,7 +122,12 @@ def _of_release(command: Command) -> Command:
         _yes,
         paths("--try", "paths", help="Rehearse this page too, before the switch"),
         paths("--closes", "closed", help="The new version refuses this path on purpose"),
-        seconds("--wait", "wait_s", type=click.IntRange(1), default=60, help="Time for a start [default: 60]"),
+        seconds(
+            "--wait",
+            "given_wait_s",
+            type=click.IntRange(1),
+            help="Time for a start [default: 60, or the HEALTHCHECK's]",
+        ),
         seconds("--watch", "watch_s", type=click.IntRange(0), help="Limit of the watch; 0 skips the verdict"),
         click.option("--new-data", is_flag=True, help="Create volumes and folders that are gone anew, and empty"),
         click.option("--no-fallback", is_flag=True, help="Do not repeat a failed read on the old version"),

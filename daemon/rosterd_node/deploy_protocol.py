@@ -25,19 +25,24 @@ UNKNOWN_VERSION: Final = 2
 """The exit code for wrong usage, which 0.5.0 has for the option itself."""
 
 ID_LENGTH: Final = 12
+WAIT_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Judging:
-    """The user's options for the verdict. `watch_s` is None for the default."""
+    """The user's options for the verdict. A time is None for the default."""
 
-    wait_s: float = 60
+    given_wait_s: float | None = None
     watch_s: float | None = None
     paths: tuple[str, ...] = ()
     closed: tuple[str, ...] = ()
     skipped: tuple[str, ...] = ()
     no_fallback: bool = False
     is_rollback: bool = False
+
+    @property
+    def wait_s(self) -> float:
+        return WAIT_S if self.given_wait_s is None else self.given_wait_s
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +55,10 @@ class Request:
     judging: Judging
     stops_first: bool = False
     only_recovers: bool = False
+    start_s: float = 0.0
+    """The time for a HEALTHCHECK to pass, if that is more than `wait_s`."""
+    admits: bool = False
+    """The client wants `Verb.ADMIT`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +76,7 @@ class Container:
     fallback_label: str = ""
     is_restarting: bool = False
     """It has crashed, and counts as running only because Docker will start it again."""
+    start_period_s: float = 0.0
 
     @property
     def ref(self) -> str:
@@ -97,6 +107,8 @@ class Verb(StrEnum):
     """Only report again, as after any other command."""
     MIGRATE = "migrate"
     START = "start"
+    ADMIT = "admit"
+    """The new version gets the held requests next, unless this fails."""
     SWITCHED = "switched"
     PASSED = "passed"
     """These two tell how far a site has got that awaits approval."""
@@ -147,6 +159,17 @@ class Progress:
 
 
 @dataclass(frozen=True, slots=True)
+class Aftermath:
+    """What is known of both versions, once a site that was stopped first is undone."""
+
+    new_failure: str = ""
+    new_serves: bool = False
+    """It had passed its health check, and had not crashed."""
+    old_failure: str = ""
+    """Why the old version no longer serves as it did before its stop."""
+
+
+@dataclass(frozen=True, slots=True)
 class Answer:
     """With an `exit_code` the site's deploy is over."""
 
@@ -154,6 +177,7 @@ class Answer:
     state: str
     commands: tuple[Command, ...] = ()
     exit_code: int | None = None
+    aftermath: Aftermath = Aftermath()
 
 
 Message = Report | Renew | Cancel | Progress | Answer

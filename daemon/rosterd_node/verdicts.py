@@ -48,6 +48,7 @@ class Verdict:
     services: int = 0
     slow_start_s: float = 0.0
     is_older: bool = False
+    check_status: int = 0
 
     @property
     def accepts(self) -> bool:
@@ -92,7 +93,8 @@ def verdict_in(response: str | bytes) -> Verdict:
             "slow_start_s": int() | float() as slow_start_s,
         } if _are_valid(sessions, checked_s, services, slow_start_s):
             reasons = printable(not_idle), printable(unhealthy), printable(not_back)
-            return Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s)
+            status = fields["check_status"] if isinstance(fields.get("check_status"), int) else 0
+            return Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s, check_status=status)
         case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields and _are_valid(sessions):
             in_use = f"{sessions} in progress" if sessions else "still serves it" if serves else ""
             return Verdict("", serves, sessions, in_use, not_back="" if serves else NOT_SERVED, is_older=True)

@@ -17,6 +17,7 @@ from typing import Final
 from rosterd.api.explain import stages_of
 from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, ServerKey, Status
 from rosterd.model.member import ServerUse
+from rosterd.model.running import CheckFailure
 from rosterd.model.server import Options
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
@@ -86,7 +87,15 @@ def use_of(
         checked_s=round(max(ages, default=0.0), 3),
         services=len(services),
         slow_start_s=max((each.slow_start_s for each in services), default=0.0),
+        check_status=min(filter(None, (_failing_status(report, stat) for stat in stats.values())), default=0),
     )
+
+
+def _failing_status(report: Report, stat: ServerStat) -> int:
+    if FAILURES_BY_NAME.get(stat.check_status.removeprefix("* ")) is not CheckFailure.STATUS:
+        return 0
+    last_read = report.check_details.statuses.get((stat.service, stat.name))  # HAProxy shows 0 while a check runs
+    return int(stat.check_code or 0) or int(last_read or 0)
 
 
 def _joined(reasons: Mapping[str, str]) -> str:

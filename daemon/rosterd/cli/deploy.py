@@ -13,6 +13,7 @@ import re
 import secrets
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,7 +29,7 @@ from rosterd.releases.comparison import Judgement
 from rosterd.releases.containers import member_of, replicas_elsewhere
 from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Step, Terms, advance, paths_to_try
 from rosterd.releases.deploy_state import first_state
-from rosterd.releases.rehearsal import Tried
+from rosterd.releases.rehearsal import Subject, Tried
 from rosterd.releases.standing import Conflict, Standing, gravest
 from rosterd.releases.switch import MAX_REPLICAS, Switch, identity_of
 from rosterd.releases.verdict import Verdict
@@ -113,7 +114,7 @@ class _Balancers:
     """Tells the balancers the deploy's switch, and collects the facts that its present step needs."""
 
     cluster: Cluster
-    tried: dict[str, Tried] = field(default_factory=dict)
+    tried: dict[Subject, dict[str, Tried]] = field(default_factory=dict)
 
     async def announce(self, switch: Switch) -> bool:
         """Return whether every alive balancer has heard it."""
@@ -146,6 +147,7 @@ class _Balancers:
         standings = {each: answer for each, answer in answers.items() if isinstance(answer, Standing)}
         skipped = set(deploy.options.skipped)
         await self._set_states(deploy, members)
+        uses = await self._uses(deploy, members)
         return Facts(
             engines=engines,
             identities=identities,
@@ -159,7 +161,8 @@ class _Balancers:
                 if isinstance(answer, str) and each not in older and skipped.isdisjoint((each.node, each.name))
             },
             older=tuple(each.node for each in older),
-            problems=await self._problems(deploy, members),
+            problems=list(_problems(deploy, uses)),
+            check_statuses=frozenset(use.check_status for found in uses.values() for use in found.values()) - {0},
             tried=await self._try(deploy, standings),
             worse_on_older=await self._worse_on_older(deploy, members, older),
             now=time.time(),
@@ -190,30 +193,29 @@ class _Balancers:
                 with contextlib.suppress(NodeError):  # the verdicts show it, and the next round tries again
                     await self.cluster.set_state([members[ref].name], state, timeouts)
 
-    async def _problems(self, deploy: Deploy, members: Mapping[str, Member]) -> list[str]:
-        awaited = {Step.PAUSE: deploy.old, Step.AWAIT: deploy.new, Step.RETIRE: deploy.old, Step.DROP: deploy.new}
-        refs = awaited.get(deploy.step, ())
-        asked, skipped, problems = [members[ref] for ref in refs if ref in members], deploy.options.skipped, list[str]()
-        found = await self.cluster.waiter.ask(verdicts.QUERY, [each.name for each in asked]) if asked else {}
-        for member in asked:
-            if deploy.step is Step.AWAIT:  # each check of a new container has begun after the deploy
-                reasons = verdicts.not_back(found[member.name], skipped, math.inf, drained=True)
-            else:
-                reasons = verdicts.not_idle(found[member.name], skipped)
-            problems += _of_container(member.node, reasons, found[member.name])
-        return problems
+    async def _uses(self, deploy: Deploy, members: Mapping[str, Member]) -> dict[str, Mapping[str, verdicts.Verdict]]:
+        """Return, by node and balancer, the verdicts on the containers that this step waits for."""
+        awaited = dict.fromkeys((Step.PAUSE, Step.RETIRE, Step.RESUME), deploy.old)
+        awaited |= dict.fromkeys((Step.AWAIT, Step.DROP), deploy.new)
+        asked = [members[ref] for ref in awaited.get(deploy.step, ()) if ref in members]
+        found = await self.cluster.waiter.ask(verdicts.QUERY, [member.name for member in asked]) if asked else {}
+        nodes = Counter(member.node for member in asked)  # with sidecars, the hosts have the same names
+        return {member.node if nodes[member.node] == 1 else member.name: found[member.name] for member in asked}
 
     async def _try(self, deploy: Deploy, standings: Mapping[Node, Standing]) -> Mapping[str, Tried]:
         paths = paths_to_try(deploy, Verdict.sum_of(each.verdict for each in standings.values()))
-        if not paths or not standings:
+        subject = Subject.of(deploy.switch)
+        balancers, tried = _rehearsers(subject, standings), self.tried.setdefault(subject, {})
+        if not paths or not balancers:
             return {}
-        balancer = max(standings, key=lambda each: (standings[each].new_up, standings[each].rehearses))
-        for path in (each for each in paths if each not in self.tried):
+        for path in (each for each in paths if each not in tried):
             payload = deploy_query.try_payload(deploy.switch.id, path)
-            responses = await self.cluster.ask(deploy_query.TRY, payload, [balancer])
-            if tried := deploy_query.tried_in(responses.get(balancer.name, b""), path, deploy.switch):
-                self.tried[path] = tried
-        return self.tried
+            responses = await self.cluster.ask(deploy_query.TRY, payload, balancers)
+            answers = (responses.get(balancer.name, b"") for balancer in balancers)
+            results = [deploy_query.tried_in(answer, path, deploy.switch) for answer in answers]
+            if all(results):
+                tried[path] = max(filter(None, results), key=lambda result: result.is_worse)
+        return tried
 
     async def _worse_on_older(self, deploy: Deploy, members: Mapping[str, Member], older: Sequence[Node]) -> str:
         """These balancers mix the versions, and compare them as for `rosterd watch`."""
@@ -226,6 +228,27 @@ class _Balancers:
         counts = (watch_query.counted_in(each) for each in responses.values())
         comparisons = comparisons_in(each for each in counts if not isinstance(each, str))
         return next((str(each) for each in comparisons.values() if each.judgement() is Judgement.WORSE), "")
+
+
+def _problems(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> Iterator[str]:
+    for node, found in uses.items():
+        if deploy.step in (Step.AWAIT, Step.RESUME):  # each check of these members has begun after their start
+            reasons = verdicts.not_back(found, deploy.options.skipped, math.inf, drained=True)
+        else:
+            reasons = verdicts.not_idle(found, deploy.options.skipped)
+        yield from _of_container(node, reasons, found)
+
+
+def _rehearsers(subject: Subject, standings: Mapping[Node, Standing]) -> list[Node]:
+    """Each balancer rehearses the old version before its stop, since any of them may have to compare with it."""
+    if subject is not Subject.NEW:
+        return [balancer for balancer, standing in standings.items() if standing.old_up and standing.rehearses_old]
+
+    def fitness(balancer: Node) -> tuple[int, bool, bool]:
+        standing = standings[balancer]
+        return standing.new_up, standing.rehearses_old, standing.rehearses
+
+    return [max(standings, key=fitness)] if standings else []
 
 
 def _of_container(node: str, reasons: Sequence[str], found: Mapping[str, verdicts.Verdict]) -> Iterator[str]:

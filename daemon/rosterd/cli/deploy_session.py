@@ -87,7 +87,8 @@ async def _answer(driver: Driver, report: Report) -> None:
             _send(Progress(report.site, escaped(text)))
 
     decision = await driver.step(report.engines, show)
-    _send(Answer(report.site, token_of(decision.deploy), decision.commands, decision.exit_code))
+    deploy = decision.deploy
+    _send(Answer(report.site, token_of(deploy), decision.commands, decision.exit_code, deploy.aftermath))
 
 
 async def _renew(driver: Driver) -> None:

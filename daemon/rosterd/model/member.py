@@ -264,3 +264,4 @@ class ServerUse:
     checked_s: float = 0.0
     services: int = 0
     slow_start_s: float = 0.0
+    check_status: int = 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from rosterd.model import Server
@@ -16,10 +17,12 @@ from rosterd.releases.rehearsal import (
     ATTEMPTS,
     FRONT_PAGE,
     HEALTH_CHECK,
+    Subject,
     Tried,
     Visit,
     compare,
     compare_statuses,
+    compare_with_itself,
     prefix_of,
     remembered,
 )
@@ -42,18 +45,19 @@ class TrialRequests:
         self, deploys: Deploys, report: Callable[[], Report], services: Callable[[], Sequence[ServiceSettings]]
     ) -> None:
         self._deploys, self._report, self._services = deploys, report, services
-        self._trials: dict[tuple[str, str, Phase], asyncio.Task[Tried | None]] = {}
+        self._trials: dict[tuple[str, str, Phase, Subject], asyncio.Task[Tried | None]] = {}
 
     async def answer(self, payload: bytes) -> bytes:
         """Raises InvalidPayload."""
         switch_id, path = asked_to_try(payload)
         if (watch := self._deploys.get(switch_id)) is None:
             return refusal_of("it does not know the deploy")
-        key = switch_id, path, watch.switch.phase
+        subject = Subject.of(watch.switch)
+        key = switch_id, path, watch.switch.phase, subject
         if key not in self._trials:
             if len(self._trials) >= MAX_KEPT:
                 self._trials.pop(next(iter(self._trials))).cancel()
-            self._trials[key] = asyncio.create_task(self._try(watch, path))
+            self._trials[key] = asyncio.create_task(self._try(watch, path, subject))
             await asyncio.wait([self._trials[key]], timeout=QUICK_S)
         trial = self._trials[key]
         if not trial.done():
@@ -62,7 +66,7 @@ class TrialRequests:
             del self._trials[key]  # the next query tries again
         return try_answer(trial.result())
 
-    async def _try(self, watch: DeployWatch, path: str) -> Tried | None:
+    async def _try(self, watch: DeployWatch, path: str, subject: Subject) -> Tried | None:
         """Return the result of the worst new server.
 
         None while no poll has seen a new server up: the script asks HAProxy itself, and may know it earlier.
@@ -72,22 +76,29 @@ class TrialRequests:
             services = [each for each in services if each.check.type == "request"]
         if not services:
             return Tried(NO_RESPONSE, NO_RESPONSE)
-        services = [each for each in services if any(self._servers(watch, each, Side.NEW))]
+        side = Side.NEW if subject is Subject.NEW else Side.OLD
+        services = [each for each in services if any(self._servers(watch, each, side))]
         if not services:
             return None
         nearest = max(services, key=lambda each: len(prefix_of(each, path)))
-        if path == HEALTH_CHECK or not watch.switch.is_watched:
-            return await self._ask_once(watch, nearest, path)
-        if path != FRONT_PAGE:
-            return await self._rehearse(watch, nearest, path)
-        return _worst(await asyncio.gather(*(self._rehearse(watch, each, self._front_page(each)) for each in services)))
+        pages = [(nearest, path)]
+        if path == FRONT_PAGE and watch.switch.is_watched:
+            pages = [(service, self._front_page(service)) for service in services]
+        if subject is not Subject.NEW:
+            rehearse = self._rehearse_old
+        elif _is_single_request(watch, path):
+            rehearse = self._ask_once
+        else:
+            rehearse = self._rehearse
+        return _worst(await asyncio.gather(*(rehearse(watch, service, page) for service, page in pages)))
 
     def _servers(self, watch: DeployWatch, service: ServiceSettings, side: Side) -> Iterator[Server]:
         if side is Side.OLD and watch.switch.holds_requests:  # it is stopped, whatever its last check has said
             return
+        is_aside = side is Side.OLD and Subject.of(watch.switch) is Subject.NEW
         lines = self._report().decided.lines.get(service.name, {})
         for seat in watch.seats.get(service.name, ()):
-            can_answer = seat.is_up if side is Side.NEW else seat.can_stand_in
+            can_answer = seat.can_stand_in if is_aside else seat.is_up
             if seat.side is side and can_answer and seat.name in lines:
                 yield lines[seat.name]
 
@@ -106,7 +117,9 @@ class TrialRequests:
         """An application that redirects all plain HTTP would otherwise show nothing of itself."""
         return "https" if self._report().tls.is_on else "http"
 
-    async def _rehearse(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
+    async def _visit(
+        self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str, within_s: float = HANG_S
+    ) -> Visit:
         from rosterd.reconcile.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
 
         report, routed = self._report(), self._routed(service)
@@ -116,24 +129,36 @@ class TrialRequests:
         def is_routed(host: str, path: str) -> bool:
             return any(owner == routed.name for _, owner in router.matching(host, path)[:1])
 
-        def address_for(server: Server) -> str:
-            own = watch.names.get((service.name, server.name)) or names or [service.check.host or "localhost"]
-            return f"{self._scheme}://{own[0]}{path}"
+        own = watch.names.get((service.name, server.name)) or names or [service.check.host or "localhost"]
+        browser = Browser(server, routed, names, is_routed, within_s)
+        visit = await browser.visit(f"{self._scheme}://{own[0]}{path}")
+        return replace(visit, slowest_s=browser.slowest_s)
 
-        new_servers, within_s = list(self._servers(watch, service, Side.NEW)), HANG_S
-        if old_server := next(self._servers(watch, service, Side.OLD), None):
-            browser = Browser(old_server, routed, names, is_routed)
-            old: Visit | None = await browser.visit(address_for(old_server))
-            within_s = min(MAX_WITHIN_S, max(HANG_S, HANG_FACTOR * browser.slowest_s))
+    async def _rehearse_old(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
+        before = watch.old_visits.get((service.name, path))
+        if (server := next(self._servers(watch, service, Side.OLD), None)) is None:
+            return Tried(NO_RESPONSE, NO_RESPONSE)
+        if _is_single_request(watch, path):
+            visit = Visit(await self._status(watch, service, server, path))
         else:
-            old = remembered(path, watch.evidence.get(service.name))
-        visits = (Browser(each, routed, names, is_routed, within_s).visit(address_for(each)) for each in new_servers)
+            visit = await self._visit(watch, service, server, path, _patience_s(before))
+        if Subject.of(watch.switch) is Subject.OLD:  # else its stop may have cut the visit short
+            watch.old_visits[service.name, path] = visit
+        return compare_with_itself(path, before, visit)
+
+    async def _rehearse(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
+        new_servers = list(self._servers(watch, service, Side.NEW))
+        if old_server := next(self._servers(watch, service, Side.OLD), None):
+            old: Visit | None = await self._visit(watch, service, old_server, path)
+        else:
+            old = watch.old_visits.get((service.name, path)) or remembered(path, watch.evidence.get(service.name))
+        visits = (self._visit(watch, service, server, path, _patience_s(old)) for server in new_servers)
         return _worst([compare(path, old, new, watch.switch) for new in await asyncio.gather(*visits)])
 
     async def _ask_once(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
         old, new = list(self._servers(watch, service, Side.OLD))[:1], list(self._servers(watch, service, Side.NEW))
         statuses = await asyncio.gather(*(self._status(watch, service, server, path) for server in (*old, *new)))
-        of_old = statuses[0] if old else NO_RESPONSE
+        of_old = statuses[0] if old else watch.old_visits.get((service.name, path), Visit(NO_RESPONSE)).status
         asked = path or service.check.path or "/"
         return _worst([compare_statuses(asked, of_old, each, watch.switch) for each in statuses[len(old) :]])
 
@@ -153,6 +178,14 @@ class TrialRequests:
             if is_served(status) or status == 401:  # an application may lock its owner out after failed logins
                 break
         return status
+
+
+def _is_single_request(watch: DeployWatch, path: str) -> bool:
+    return path == HEALTH_CHECK or not watch.switch.is_watched
+
+
+def _patience_s(old: Visit | None) -> float:
+    return min(MAX_WITHIN_S, max(HANG_S, HANG_FACTOR * old.slowest_s)) if old else HANG_S
 
 
 def _worst(results: Sequence[Tried]) -> Tried:

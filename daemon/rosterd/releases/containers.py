@@ -29,6 +29,11 @@ def member_of(container: Container, members: Collection[Member]) -> Member | Non
     return found[0] if len(found) == 1 else None
 
 
+def has_crashed(container: Container) -> bool:
+    """One that runs after a single restart may yet come up."""
+    return not container.is_running or container.is_restarting or container.restarts > 1
+
+
 def refs_of(containers: Iterable[Container]) -> tuple[str, ...]:
     return tuple(each.ref for each in containers)
 

@@ -13,6 +13,9 @@ from typing import Final, NamedTuple
 from rosterd.model import ServerKey
 from rosterd.model.running import was_reset
 
+BACKEND: Final = "BACKEND"
+"""In the place of a server's name, HAProxy's statistics have this for a whole service."""
+
 REBASE_AFTER: Final = 10_000
 """Requests after which a busy server gets a new baseline: clients that give up blur the count of lost requests."""
 
@@ -80,6 +83,8 @@ class Reading:
     pid: int
     counters: Mapping[ServerKey, Counters]
     tables: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    of_services: Mapping[ServerKey, Counters] = field(default_factory=dict)
+    """The counters of wait servers and whole backends, if they were asked for."""
 
 
 class _Account(NamedTuple):

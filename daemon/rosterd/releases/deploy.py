@@ -1,10 +1,11 @@
 """The state machine of a site's deploy: `advance` makes one decision from what the engines and balancers report. Pure.
 
-    LOCK -> START -> [PAUSE ->] AWAIT -> TRY -> ARM -> [WARM ->] SWITCH -> WATCH -> [PASSED ->] RETIRE -> END
-                                  any failure up to here -> UNDO -> DROP -> [RESUME ->] END
+    LOCK -> START -> [TRY_OLD -> PAUSE ->] AWAIT -> TRY -> ARM -> [WARM ->] SWITCH -> WATCH -> [PASSED ->] RETIRE -> END
+                                  any failure up to here -> UNDO -> DROP -> [RESUME -> RETRY_OLD ->] END
 
 A site that awaits approval stays at PASSED until its whole project has passed. If a site may run only once, the
-balancers hold its requests from PAUSE on, and RESUME awaits the old version's return.
+balancers hold its requests from PAUSE on, and RESUME awaits the old version's return. That version is rehearsed
+before its stop, as the measure for the new one, and for itself on the data that the new one leaves.
 
 If LOCK finds a deploy whose client has died, it enters that one at WATCH or UNDO, and begins its own after END.
 
@@ -23,12 +24,14 @@ from typing import Final
 
 from rosterd.model import AdminState
 from rosterd.releases import deploy_words
-from rosterd.releases.containers import STARTING, UNHEALTHY, refs_of
+from rosterd.releases.containers import STARTING, UNHEALTHY, has_crashed, refs_of
+from rosterd.releases.pause import Pause
 from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
 from rosterd.releases.standing import Conflict, Standing
+from rosterd.releases.startup import Startup
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Switch
 from rosterd.releases.verdict import MAX_WATCH_S, Verdict
-from rosterd_node.deploy_protocol import Command, Container, Engines, Verb
+from rosterd_node.deploy_protocol import Aftermath, Command, Container, Engines, Verb
 from rosterd_node.route_syntax import check_path
 from rosterd_node.tags import switch as switch_in
 
@@ -57,6 +60,7 @@ _REGISTRAR_SAYS: Final = "`docker logs rosterd-registrar` on its host says why (
 class Step(StrEnum):
     LOCK = "lock"
     START = "start"
+    TRY_OLD = "try-old"
     PAUSE = "pause"
     AWAIT = "await"
     TRY = "try"
@@ -69,12 +73,13 @@ class Step(StrEnum):
     UNDO = "undo"
     DROP = "drop"
     RESUME = "resume"
+    RETRY_OLD = "retry-old"
     END = "end"
 
     @property
     def is_on_trial(self) -> bool:
         """True while the new containers run, and may still be dropped."""
-        return self not in (Step.LOCK, Step.START, Step.PAUSE, Step.UNDO, Step.DROP, Step.RESUME, Step.END)
+        return self in (Step.AWAIT, Step.TRY, Step.ARM, Step.WARM, Step.SWITCH, Step.WATCH, Step.PASSED, Step.RETIRE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +109,8 @@ class Options:
     only_recovers: bool = False
     """Finish or undo an abandoned deploy, and begin none."""
     closes: tuple[str, ...] = ()
+    start_s: float = 0.0
+    admits: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +133,11 @@ class Deploy:
     rehearsed: tuple[str, ...] = ()
     silent_since: float | None = None
     told_at: float = 0.0
+    startup: Startup = field(default_factory=Startup)
+    pause: Pause | None = None
+    expects_old: bool = False
+    """The old version has served until it was stopped, and so should serve again."""
+    aftermath: Aftermath = field(default_factory=Aftermath)
 
     @property
     def is_recovery(self) -> bool:
@@ -174,7 +186,9 @@ class Facts:
     """Why a balancer that is not skipped gives no standing."""
     older: tuple[str, ...] = ()
     problems: Sequence[str] = ()
-    """At AWAIT, why the new containers are not healthy yet. At RETIRE and DROP, why those that go are not idle."""
+    """Why the containers that are starting are not healthy yet, or why those that go are not idle."""
+    check_statuses: frozenset[int] = frozenset()
+    """Those with which the containers that are starting fail their health checks."""
     tried: Mapping[str, Tried] = field(default_factory=dict)
     worse_on_older: str = ""
     error: str = ""
@@ -187,6 +201,10 @@ class Facts:
     @property
     def is_old_served(self) -> bool:
         return any(standing.old_up for standing in self.standings.values())
+
+    @property
+    def can_rehearse_old(self) -> bool:
+        return any(standing.old_up and standing.rehearses_old for standing in self.standings.values())
 
     @property
     def verdict(self) -> Verdict:
@@ -246,7 +264,7 @@ def begin(options: Options, now: float) -> Deploy:
 
 def paths_to_try(deploy: Deploy, verdict: Verdict) -> tuple[str, ...]:
     """During the watch, a page that gets no response is rehearsed too, if its reads may be repeated."""
-    if deploy.step is Step.TRY:
+    if deploy.step in (Step.TRY_OLD, Step.TRY, Step.RETRY_OLD):
         return deploy.paths
     stalled = verdict.notes.stalled
     if stalled and deploy.step is Step.WATCH and deploy.switch.falls_back and not _why_not_paths([stalled]):
@@ -271,6 +289,7 @@ def _awaited(deploy: Deploy, facts: Facts) -> str:
     if deploy.step is Step.WATCH:
         return deploy_words.watching(facts.verdict, deploy.options.watch_s)
     awaited = {Step.AWAIT: "the new containers", Step.TRY: "the rehearsal", Step.WARM: "the slow start"}
+    awaited |= dict.fromkeys((Step.TRY_OLD, Step.RESUME, Step.RETRY_OLD), "the old version")
     return f"waiting for {awaited.get(deploy.step, 'the balancers')}"
 
 
@@ -390,11 +409,27 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
     if facts.silence and facts.now < deploy.since + SETTLE_S:
         return Decision(deploy)
     deploy = replace(deploy, old=old)
-    if deploy.options.stops_first:
-        paused = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
-        messages = ("holding requests, and stopping the old version",) if old else ()
-        return Decision(paused.at(Step.PAUSE, facts.now), messages)
-    return _start_new(deploy, facts)
+    if not deploy.options.stops_first:
+        return _start_new(deploy, facts)
+    paths = _paths_of(deploy, engines.running[0]) if old else ()
+    return Decision(replace(deploy, paths=paths).at(Step.TRY_OLD, facts.now))
+
+
+def _try_old(deploy: Deploy, facts: Facts) -> Decision:
+    """The balancers remember what they see. An old version that hangs must not hold up its repair for long."""
+    if facts.engines.is_interrupted:
+        return _end(deploy, facts, FAILED).with_summary(Summary(Ending.NOT_STARTED))
+    if (_is_rehearsing_old(deploy, facts) or not facts.is_settled) and facts.now < deploy.since + SETTLE_S:
+        return Decision(deploy)
+    holding = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
+    if not deploy.old:
+        return Decision(holding.at(Step.PAUSE, facts.now))
+    paused = replace(holding, pause=Pause(facts.now), expects_old=facts.is_old_served)
+    return Decision(paused.at(Step.PAUSE, facts.now), ("holding requests, and stopping the old version",))
+
+
+def _is_rehearsing_old(deploy: Deploy, facts: Facts) -> bool:
+    return facts.can_rehearse_old and any(path not in facts.tried for path in deploy.paths)
 
 
 def _pause(deploy: Deploy, facts: Facts) -> Decision:
@@ -427,6 +462,8 @@ def _why_failed(deploy: Deploy, facts: Facts) -> str:
         return _lost(deploy, engines)
     if engines.has_failed and deploy.step is Step.AWAIT:
         return "not all new containers have started"
+    if engines.has_failed and deploy.step is Step.ARM:
+        return "the new version could not be opened to requests"
     return _why_broken(deploy, engines)
 
 
@@ -447,7 +484,7 @@ def _why_worse(deploy: Deploy, facts: Facts) -> str:
     if undone and not facts.standings[undone[0]].new_up and not facts.verdict.why_worse:
         return _NONE_PASSES
     if undone or (deploy.switch.is_watched and deploy.step is not Step.RETIRE and facts.verdict.why_worse):
-        return deploy_words.worse(facts.verdict)
+        return deploy_words.worse(facts.verdict, _counts(deploy, facts))
     return ""
 
 
@@ -458,19 +495,37 @@ def _await(deploy: Deploy, facts: Facts) -> Decision:
     strangers = [each for each in new if each.ref not in facts.identities]
     if not strangers and facts.identities_of(deploy.new) != deploy.switch.new:
         return Decision(replace(deploy, switch=replace(deploy.switch, new=facts.identities_of(deploy.new))))
-    problems = [*filter(None, [facts.silence]), *facts.problems]
-    if any(each.health == STARTING for each in new):
-        if not strangers and not problems and not facts.are_engines_fresh:
-            return Decision(deploy, commands=(LOOK,))
-        problems = ["Docker's HEALTHCHECK still calls a new container `starting`: see its interval"]
-    elif strangers:
-        problems.append(f"{_names(deploy, strangers)} has not joined the cluster: {_REGISTRAR_SAYS}")
+    if _awaits_only_healthcheck(facts, new) and not facts.are_engines_fresh:
+        return Decision(deploy, commands=(LOOK,))
+    problems = _why_not_up(deploy, facts, new)
     if not problems:
-        return Decision(deploy.at(Step.TRY, facts.now))
-    if facts.now >= deploy.since + deploy.options.wait_s:
-        remedy = f"not ready in {deploy.options.wait_s:g} s: if the app needs longer to start, raise --wait"
+        return Decision(replace(deploy, aftermath=Aftermath(new_serves=True)).at(Step.TRY, facts.now))
+    return _wait_for_new(_with_startup(deploy, facts, new), facts, new, problems)
+
+
+def _wait_for_new(deploy: Deploy, facts: Facts, new: Sequence[Container], problems: Sequence[str]) -> Decision:
+    if deploy.startup.is_broken and deploy.expects_old:
+        return _fail(deploy, facts, *problems, "if the app gives 500 while it starts, set healthcheck.start_period")
+    limit_s = _start_limit_s(deploy, new)
+    if facts.now >= deploy.since + limit_s:
+        remedy = f"not ready in {limit_s:.0f} s: if the app needs longer to start, raise --wait"
         return _fail(deploy, facts, *problems, remedy)
     return Decision(deploy)
+
+
+def _awaits_only_healthcheck(facts: Facts, containers: Sequence[Container]) -> bool:
+    have_joined = all(container.ref in facts.identities for container in containers)
+    is_starting = any(container.health == STARTING for container in containers)
+    return is_starting and have_joined and not facts.problems and not facts.silence
+
+
+def _why_not_up(deploy: Deploy, facts: Facts, containers: Sequence[Container]) -> list[str]:
+    problems = [*filter(None, [facts.silence]), *facts.problems]
+    if starting := [container for container in containers if container.health == STARTING]:
+        problems.append(f"{_names(deploy, starting)} has not passed its HEALTHCHECK yet")
+    elif strangers := [container for container in containers if container.ref not in facts.identities]:
+        problems.append(f"{_names(deploy, strangers)} has not joined the cluster: {_REGISTRAR_SAYS}")
+    return problems
 
 
 def _take_new(deploy: Deploy, facts: Facts) -> Decision:
@@ -478,18 +533,23 @@ def _take_new(deploy: Deploy, facts: Facts) -> Decision:
     new = _added(deploy, facts.engines)
     if not new:
         return _fail(deploy, facts, "Compose has started no container")
-    labelled = (path.strip() for path in new[0].try_label.split(",") if path.strip())
-    paths = tuple(dict.fromkeys((*deploy.options.paths, *labelled)))
+    paths = _paths_of(deploy, new[0])
     falls_back = switch_in(new[0].fallback_label or "true")
     if falls_back is None:
         return _fail(deploy, facts, f"the label rosterd.fallback is {new[0].fallback_label!r}: use true or false")
-    if reason := _why_not_paths(paths):
+    if reason := _why_not_paths([path for path in paths if path != HEALTH_CHECK]):
         return _fail(deploy, facts, f"{reason}; commas separate the label's paths, so write one within a path as %2C")
     switch = replace(deploy.switch, falls_back=deploy.switch.falls_back and falls_back)
-    if switch.is_watched:
-        paths = tuple(dict.fromkeys((FRONT_PAGE, *paths, HEALTH_CHECK)))
-    message = f"waiting up to {deploy.options.wait_s:g} s for every balancer to reach {_names(deploy, new)}"
+    message = f"waiting up to {_start_limit_s(deploy, new):g} s for every balancer to reach {_names(deploy, new)}"
     return Decision(replace(deploy, switch=switch, new=refs_of(new), paths=paths, since=facts.now), (message,))
+
+
+def _paths_of(deploy: Deploy, container: Container) -> tuple[str, ...]:
+    labelled = (path.strip() for path in container.try_label.split(",") if path.strip())
+    paths = (*deploy.options.paths, *labelled)
+    if deploy.switch.is_watched:
+        paths = (FRONT_PAGE, *paths, HEALTH_CHECK)
+    return tuple(dict.fromkeys(paths))
 
 
 def _try(deploy: Deploy, facts: Facts) -> Decision:
@@ -501,7 +561,9 @@ def _try(deploy: Deploy, facts: Facts) -> Decision:
     if failure := deploy_words.failed_rehearsal(results):
         return _reject(deploy, facts, failure)
     rehearsed = replace(deploy, rehearsed=deploy_words.rehearsed(results))
-    return Decision(rehearsed.at(Step.ARM, facts.now, Phase.READY), tuple(deploy_words.of_rehearsal(results)))
+    messages = tuple(deploy_words.of_rehearsal(results))
+    commands = (Command(Verb.ADMIT),) if deploy.options.admits else ()
+    return Decision(rehearsed.at(Step.ARM, facts.now, Phase.READY), messages, commands)
 
 
 def _arm(deploy: Deploy, facts: Facts) -> Decision:
@@ -528,6 +590,7 @@ def _switch(deploy: Deploy, facts: Facts) -> Decision:
         return _await_balancers(deploy, facts)
     if deploy.options.stops_first and not deploy.old:
         return _pass(deploy, facts, "it serves, and there is no old version to compare it with")
+    deploy = replace(deploy, pause=deploy.pause and deploy.pause.ended(facts.now))
     message = "the new version gets all requests" + (": watching them" if deploy.switch.is_watched else "")
     commands = (Command(Verb.SWITCHED),) if deploy.options.terms.awaits_approval else ()
     return Decision(deploy.at(Step.WATCH, facts.now), (message,), commands)
@@ -549,12 +612,12 @@ def _watch(deploy: Deploy, facts: Facts) -> Decision:
     if not deploy.switch.is_watched:
         return _pass(deploy, facts) if watched_s >= PAGE_LOAD_S else Decision(deploy)
     if failure := deploy_words.failed_rehearsal(facts.tried):
-        return _reject(deploy, facts, f"{failure}\n{deploy_words.visitors_got(facts.verdict)}")
+        return _reject(deploy, facts, "\n".join((failure, *_counts(deploy, facts))))
     if facts.silence:
         return _watch_in_silence(deploy, facts)
     if watched_s < facts.verdict.watch_length_s(deploy.options.watch_s):
         return Decision(replace(deploy, silent_since=None))
-    return _pass(deploy, facts, *deploy_words.kept(facts.verdict, deploy.rehearsed))
+    return _pass(deploy, facts, *deploy_words.kept(facts.verdict, deploy.rehearsed, _counts(deploy, facts)))
 
 
 def _watch_in_silence(deploy: Deploy, facts: Facts) -> Decision:
@@ -601,7 +664,9 @@ def _retire(deploy: Deploy, facts: Facts) -> Decision:
 
 def _fail(deploy: Deploy, facts: Facts, *reasons: str) -> Decision:
     new = deploy.new or refs_of(_added(deploy, facts.engines))
-    failed = replace(deploy, new=new, exit_code=FAILED)
+    aftermath = replace(deploy.aftermath, new_failure=(*reasons, deploy.verdict)[0].partition("\n")[0])
+    pause = deploy.pause and deploy.pause.begun(facts.now)
+    failed = replace(deploy, new=new, exit_code=FAILED, aftermath=aftermath, pause=pause)
     furthest = max(deploy.switch.phase, *(each.phase for each in facts.standings.values()), Phase.STARTING)
     if furthest is Phase.STARTING or deploy.switch.holds_requests:
         return Decision(failed.at(Step.DROP, facts.now, Phase.DROPPED), reasons)
@@ -676,26 +741,72 @@ def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
     if not is_idle and facts.now < deploy.since + PAUSE_S:
         return Decision(deploy)
     logs = _command(Verb.LOGS, () if facts.engines.is_interrupted else facts.engines.among(deploy.new))
-    resuming = replace(deploy, switch=replace(deploy.switch, holds_requests=False))
+    standings = facts.standings.values()
+    is_up = any(standing.new_up for standing in standings) and not _why_broken(deploy, facts.engines)
+    aftermath = replace(deploy.aftermath, new_serves=deploy.aftermath.new_serves and is_up)
+    resuming = replace(deploy, aftermath=aftermath, startup=Startup(has_begun=False))
     return Decision(resuming.at(Step.RESUME, facts.now), commands=(*logs, Command(Verb.RESTORE)))
 
 
 def _resume(deploy: Deploy, facts: Facts) -> Decision:
-    if deploy.old and _awaits_old(deploy, facts) and facts.now < deploy.since + deploy.options.wait_s:
+    if not deploy.startup.has_begun:
+        expects_old = deploy.expects_old and not facts.engines.has_failed
+        return Decision(replace(deploy, startup=Startup(), since=facts.now, expects_old=expects_old))
+    old = facts.engines.among(deploy.old)
+    alive = [container for container in old if not has_crashed(container) and container.health != UNHEALTHY]
+    if not alive:
+        cause = "has ended after its start" if any(map(has_crashed, old)) else "fails its HEALTHCHECK"
+        return _end_undo(deploy, facts, f"{_names(deploy, old)} {cause}" if old else "")
+    if deploy.switch.holds_requests and all(container.health != STARTING for container in alive):
+        return Decision(replace(deploy, switch=replace(deploy.switch, holds_requests=False)))
+    if _awaits_only_healthcheck(facts, alive) and not facts.are_engines_fresh:
+        return Decision(deploy, commands=(LOOK,))
+    if not deploy.switch.holds_requests and not _awaits_old(deploy, facts):
+        served = replace(deploy, pause=deploy.pause and deploy.pause.ended(facts.now), paths=_paths_of(deploy, old[0]))
+        return Decision(served.at(Step.RETRY_OLD, facts.now))
+    return _wait_for_old(_with_startup(deploy, facts, alive), facts, alive)
+
+
+def _wait_for_old(deploy: Deploy, facts: Facts, alive: Sequence[Container]) -> Decision:
+    if deploy.startup.is_broken or facts.now >= deploy.since + _start_limit_s(deploy, alive):
+        return _end_undo(deploy, facts, "" if facts.is_old_served else "; ".join(_why_not_up(deploy, facts, alive)))
+    return Decision(deploy)
+
+
+def _retry_old(deploy: Deploy, facts: Facts) -> Decision:
+    if deploy.expects_old and _is_rehearsing_old(deploy, facts) and facts.now < deploy.since + REHEARSAL_S:
         return Decision(deploy)
-    return Decision(deploy.at(Step.END, facts.now))
+    if facts.standings and not facts.is_old_served:
+        return _end_undo(deploy, facts, "it has stopped passing its health check")
+    return _end_undo(deploy, facts, next((tried.text for tried in facts.tried.values() if tried.is_worse), ""))
+
+
+def _end_undo(deploy: Deploy, facts: Facts, old_failure: str) -> Decision:
+    """The old version is blamed only if everything else is in order."""
+    ended = replace(deploy, switch=replace(deploy.switch, holds_requests=False)).at(Step.END, facts.now)
+    if not old_failure or not deploy.expects_old or facts.silence or facts.engines.lost_hosts:
+        return Decision(ended)
+    ended = replace(ended, aftermath=replace(deploy.aftermath, old_failure=old_failure))
+    logs = _command(Verb.LOGS, facts.engines.among(deploy.old))
+    return Decision(ended, (f"the old version no longer serves: {old_failure}",), logs)
 
 
 # --- the end -----------------------------------------------------------------------------------------------------
 
 
 def _finish(deploy: Deploy, facts: Facts) -> Decision:
+    if deploy.pause:
+        return _tell_cost(deploy, facts, deploy.pause)
     if deploy.switch.phase is not Phase.OVER and deploy.switch.holder:
         return _after_removal(deploy, facts)
     if facts.silent and facts.now < deploy.since + END_S:
         return Decision(deploy)
     if not deploy.is_recovery or facts.engines.is_interrupted:
         return Decision(deploy, exit_code=FAILED if deploy.is_recovery else deploy.exit_code)
+    return _after_recovery(deploy, facts)
+
+
+def _after_recovery(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.switch.phase is not Phase.OVER:
         return Decision(deploy, ("this run's own deploy was not tried",), exit_code=REFUSED)
     outcome = "kept" if deploy.exit_code == DONE else "dropped"
@@ -703,6 +814,22 @@ def _finish(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy, (f"the version of the earlier deploy is {outcome}",), exit_code=DONE)
     message = f"the version of the earlier deploy is {outcome}: beginning this one"
     return Decision(begin(deploy.options, facts.now), (message,), (LOOK,))
+
+
+def _tell_cost(deploy: Deploy, facts: Facts, pause: Pause) -> Decision:
+    """The held requests are counted once they have their responses."""
+    standings = facts.standings.values()
+    waiting = sum(standing.waiting for standing in standings)
+    if waiting and facts.is_old_served and facts.now < deploy.since + END_S:
+        return Decision(deploy)
+    held = [standing.held for standing in standings] + [None] * len(facts.silent)
+    lines = deploy_words.paused(pause.ended(facts.now).lasted_s, held, waiting, facts.verdict)
+    return Decision(replace(deploy, pause=None), tuple(lines))
+
+
+def _counts(deploy: Deploy, facts: Facts) -> tuple[str, ...]:
+    """With a pause they are told at the end, since an undo adds to them."""
+    return () if deploy.pause else (deploy_words.visitors_got(facts.verdict),)
 
 
 def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
@@ -739,6 +866,7 @@ def _leave(deploy: Deploy, facts: Facts, exit_code: int, cause: str) -> Decision
 _STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
     Step.LOCK: _lock,
     Step.START: _start,
+    Step.TRY_OLD: _try_old,
     Step.PAUSE: _pause,
     Step.AWAIT: _await,
     Step.TRY: _try,
@@ -751,6 +879,7 @@ _STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
     Step.UNDO: _undo,
     Step.DROP: _drop,
     Step.RESUME: _resume,
+    Step.RETRY_OLD: _retry_old,
     Step.END: _finish,
 }
 
@@ -758,6 +887,14 @@ _STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
 def _added(deploy: Deploy, engines: Engines) -> list[Container]:
     """Return the containers that this run has started. Those of an earlier run are known from its switch."""
     return [] if deploy.is_recovery else [each for each in engines.containers if each.ref not in deploy.old]
+
+
+def _start_limit_s(deploy: Deploy, containers: Sequence[Container]) -> float:
+    return deploy.startup.limit_s(containers, deploy.options.wait_s, deploy.options.start_s)
+
+
+def _with_startup(deploy: Deploy, facts: Facts, containers: Sequence[Container]) -> Deploy:
+    return replace(deploy, startup=deploy.startup.after(facts.now - deploy.since, containers, facts.check_statuses))
 
 
 def _slow_start_s(facts: Facts) -> float:

@@ -4,7 +4,8 @@
 brings a balancer up to date that has missed anything. The response is that balancer's `Standing`, or a `Conflict`.
 
 `rosterd-try` has the id of a deploy and a path, which is empty for the health check. A balancer rehearses that path
-on both versions. It responds at once, and has the result when it is asked again later.
+on both versions, or on the old one alone while there is no new one. It responds at once, and has the result when it is
+asked again later.
 
 Any member can send these queries, as any member can drain a node.
 """
@@ -95,6 +96,8 @@ def answer_of(answer: Standing | Conflict) -> bytes:
         "got": [verdict.got.get(outcome, 0) for outcome in Outcome],
         "notes": notes,
     }
+    if answer.rehearses_old:
+        fields["pause"] = [answer.held, answer.waiting]
     while notes and len(_encoded(fields)) > MAX_PAYLOAD:
         notes.popitem()
     return _encoded(fields)
@@ -109,6 +112,7 @@ def answer_in(payload: bytes) -> Standing | Conflict | str:
         if "other" in fields:
             return Conflict(switch_of(fields["other"]), _number(fields["silent_s"]))
         old_up, new_up = fields["up"]
+        held, waiting, *_ = fields.get("pause", (None, 0))
         return Standing(
             phase=Phase(fields["phase"]),
             is_settled=fields["settled"] is True,
@@ -118,6 +122,9 @@ def answer_in(payload: bytes) -> Standing | Conflict | str:
             no_fallback=_text(fields["no_fallback"]),
             verdict=_verdict_in(fields),
             rehearses="notes" in fields,
+            rehearses_old="pause" in fields,
+            held=None if held is None else int(_number(held)),
+            waiting=int(_number(waiting)),
         )
     except OF_DAMAGE:
         return "its response is invalid"

@@ -50,6 +50,8 @@ def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now
         stops_first=request.stops_first,
         only_recovers=request.only_recovers,
         closes=judging.closed,
+        start_s=request.start_s,
+        admits=request.admits,
     )
     return begin(options, now)
 

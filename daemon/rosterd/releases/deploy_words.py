@@ -45,12 +45,12 @@ def watching(verdict: Verdict, limit_s: float | None) -> str:
     return f"watching for up to {verdict.watch_length_s(limit_s):g} s{reason}"
 
 
-def worse(verdict: Verdict) -> str:
+def worse(verdict: Verdict, counts: Sequence[str]) -> str:
     remedy = (verdict.notes.worse and verdict.notes.worse.remedy) or "--watch 0"
-    return f"{_WORSE}: {verdict.why_worse or verdict}\n{visitors_got(verdict)}\n{_KEEP} {remedy}"
+    return "\n".join((f"{_WORSE}: {verdict.why_worse or verdict}", *counts, f"{_KEEP} {remedy}"))
 
 
-def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
+def kept(verdict: Verdict, pages: Sequence[str], counts: Sequence[str]) -> Iterator[str]:
     if doubt := verdict.doubt or verdict.notes.unsettled:
         yield f"not verified: too few requests to tell whether it is worse: {doubt}"
     elif pages or verdict.new.served:
@@ -60,11 +60,23 @@ def kept(verdict: Verdict, pages: Sequence[str]) -> Iterator[str]:
     else:
         yield "not verified: too little traffic, and no page to rehearse: add --try PATH, or the label rosterd.try"
     if any(verdict.got.values()):
-        yield visitors_got(verdict)
+        yield from counts
     if closed := verdict.notes.closed:
         yield f"warning: the new version refuses {closed}"
     if slower := verdict.notes.slower:
         yield f"warning: the new version is several times slower at {slower}"
+
+
+def paused(seconds: float, held: Sequence[int | None], waiting: int, verdict: Verdict) -> Iterator[str]:
+    """`held` has the number of each balancer, or None if it has not counted."""
+    number = sum(filter(None, held))
+    if not held or None in held:
+        yield f"paused for {seconds:.1f} s; not every balancer has counted the requests of that time"
+    else:
+        rest = f"; still open: {waiting}" if waiting else ""
+        yield f"paused for {seconds:.1f} s, and held {number} request{'' if number == 1 else 's'}{rest}"
+    if any(verdict.got.values()):
+        yield visitors_got(verdict)
 
 
 def visitors_got(verdict: Verdict) -> str:

@@ -72,6 +72,18 @@ class History:
     counts: dict[str, int] = field(default_factory=dict)
     _pid: int | None = None
     _table: Mapping[str, int] = field(default_factory=dict)
+    _containers: dict[tuple[str, int], str] = field(default_factory=dict)
+
+    def note_containers(self, containers: Mapping[tuple[str, int], str]) -> None:
+        """Take the container behind each service and server id."""
+        earlier = [item for item in self._containers.items() if item[0] not in containers]
+        self._containers = {**dict(earlier[-MAX_HISTORY:]), **containers}
+
+    def with_earlier_runs(self, service: str, ids: set[int]) -> set[int]:
+        """Add the ids that the containers of these servers had before their restarts."""
+        known = {number: container for (name, number), container in self._containers.items() if name == service}
+        containers = {known[number] for number in ids if number in known}
+        return ids | {number for number, container in known.items() if container in containers}
 
     def note(self, pid: int, table: Mapping[str, int]) -> None:
         for key, number in increases(self._table if pid == self._pid else {}, table).items():

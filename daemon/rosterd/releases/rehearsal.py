@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from html.parser import HTMLParser
 from typing import Final, NamedTuple
 
@@ -21,7 +22,7 @@ from rosterd.releases.routes import (
     status_in_words,
     without_hash,
 )
-from rosterd.releases.switch import Switch
+from rosterd.releases.switch import Phase, Switch
 from rosterd.settings import ServiceSettings
 
 HEALTH_CHECK: Final = ""
@@ -35,6 +36,20 @@ ATTEMPTS: Final = 3
 _SCRIPT_TYPES: Final = ("", "module", "text/javascript", "application/javascript")
 
 
+class Subject(Enum):
+    """What is rehearsed. Only a site that is stopped first has its old version rehearsed alone."""
+
+    OLD = auto()
+    NEW = auto()
+    OLD_AGAIN = auto()
+
+    @classmethod
+    def of(cls, switch: Switch) -> Subject:
+        if switch.phase is Phase.DROPPED:
+            return cls.OLD_AGAIN
+        return cls.NEW if switch.new or switch.holds_requests else cls.OLD
+
+
 @dataclass(frozen=True, slots=True)
 class Visit:
     """A page after its redirects. `missing` has the status of each of its `files` that failed; a good one for HTML."""
@@ -43,6 +58,7 @@ class Visit:
     files: int = 0
     missing: Mapping[str, int] = field(default_factory=dict)
     is_remembered: bool = False
+    slowest_s: float = 0.0
 
 
 class Tried(NamedTuple):
@@ -111,6 +127,19 @@ def compare(path: str, old: Visit | None, new: Visit, switch: Switch) -> Tried:
     files = f" and {new.files} of its files" if new.files else ""
     lacks = [f"; it needs {_lack(file, status)}" for file, status in new.missing.items()]
     return tried._replace(text=f"{path}{files}{''.join(lacks[:1])}")
+
+
+def compare_with_itself(path: str, before: Visit | None, now: Visit) -> Tried:
+    """Judge the old version after an undo."""
+    if before is None or is_error(before.status):
+        return Tried(NO_RESPONSE, now.status)
+    text = ""
+    if is_error(now.status) or (is_served(before.status) and not is_served(now.status)):
+        request = "its health check" if path == HEALTH_CHECK else f"GET {path}"
+        text = f"to {request} it gives {status_in_words(now.status)}, and gave {before.status} before its stop"
+    elif lost := now.missing.keys() - before.missing.keys():
+        text = f"{path} needs {min(lost)}, which it no longer delivers"
+    return Tried(before.status, now.status, is_worse=bool(text), text=text)
 
 
 def _lack(file: str, status: int) -> str:

@@ -30,6 +30,11 @@ class Standing:
     verdict: Verdict = field(default_factory=Verdict)
     rehearses: bool = True
     """A balancer of 0.4.0 only compares statuses."""
+    rehearses_old: bool = True
+    """One of 0.5.0 cannot rehearse the old version alone."""
+    held: int | None = None
+    """The requests that a pause has held; None unless `verdict.got` counts from the first of them."""
+    waiting: int = 0
 
 
 @dataclass(frozen=True, slots=True)

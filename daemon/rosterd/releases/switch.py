@@ -193,13 +193,9 @@ def set_aside(phase: Phase, service: str, seats: Sequence[Seat], *, has_cookies:
 
 def hold(phase: Phase, service: str, seats: Sequence[Seat]) -> Steering:
     """Return the servers that get no requests although no other one can take them, which makes the requests wait."""
-    if phase <= Phase.READY:
-        held = {Side.OLD, Side.NEW}
-    elif phase in (Phase.UNDONE, Phase.DROPPED):
-        held = {Side.NEW}
-    else:
+    if phase not in (Phase.STARTING, Phase.READY, Phase.UNDONE, Phase.DROPPED):
         return NO_STEERING
-    return Steering({(service, seat.name): AdminState.DRAIN for seat in seats if seat.side in held})
+    return Steering({(service, seat.name): AdminState.DRAIN for seat in seats if seat.side is not Side.OTHER})
 
 
 def keep_aside(removed: Mapping[ServerKey, AdminState], service: str, seats: Sequence[Seat]) -> Steering:
@@ -233,10 +229,8 @@ def fall_back(phase: Phase, service: str, seats: Sequence[Seat]) -> Steering:
     return Steering(entries=entries)
 
 
-def count_routes(phase: Phase, service: str) -> Steering:
+def count_routes(service: str) -> Steering:
     """Return the entries of the map by which all requests of a service are counted for its verdict."""
-    if phase > Phase.SWITCHED:
-        return NO_STEERING
     return Steering(entries=((f"{USES}switch", "/"), (f"{service}{TRIAL}", "/")))
 
 

@@ -10,6 +10,7 @@ node is out of the traffic. The response to both is a JSON object:
 |---|---|
 | `not_idle` | why the node is not idle on this balancer; empty if it is |
 | `unhealthy` | why it does not pass its health checks, drained or not; empty if it does |
+| `check_status` | the HTTP status with which it fails them; 0 if none is known |
 | `not_back` | why it is not back; empty if it is |
 | `checked_s` | the checks that passed began at most this many seconds ago |
 | `services` | number of services behind `unhealthy` and `not_back`; 0 if this balancer has none for the node |

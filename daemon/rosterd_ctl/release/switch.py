@@ -8,8 +8,8 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from rosterd_ctl.console import say
@@ -19,6 +19,7 @@ from rosterd_ctl.release.replacement import Replacement
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
 from rosterd_node import deploy_protocol as protocol
 from rosterd_node.deploy_protocol import Cancel, Command, Engines, Judging, Renew, Report, Request, Verb
@@ -45,6 +46,12 @@ class Run:
     def __post_init__(self) -> None:
         self.deploys = Deploys(self.balancer)
 
+    def start_limit_s(self, containers: Iterable[Container]) -> float:
+        """Return the time for a start: that of --wait, and without it at least what Docker would allow."""
+        if self.judging.given_wait_s is not None:
+            return self.judging.given_wait_s
+        return max([self.judging.wait_s, *(container.healthcheck.limit_s for container in containers)])
+
 
 class Switch(threading.Thread):
     """It keeps the new version only after `decide`. Without a replacement, it clears up after a run that has died."""
@@ -60,6 +67,11 @@ class Switch(threading.Thread):
             stops_first=bool(replacement and (replacement.step.why_stopped_first or not replacement.has_old)),
             only_recovers=replacement is None,
         )
+        self._request = replace(self._request, admits=self._request.stops_first)
+        self._probes = Probes(lists_early=True)
+        self._is_holding = self._is_admitted = False
+        self._seen_running: set[str] = set()
+        self._aftermath = protocol.Aftermath()
         self._state = ""
         self._has_failed = False
         self._decisions: list[bool] = []
@@ -68,6 +80,20 @@ class Switch(threading.Thread):
         self.is_serving = False
         self.has_passed = False
         self.exit_code: int | None = None
+
+    @property
+    def old_failure(self) -> str:
+        """After the undo of a site that was stopped first: why the old version no longer serves as it did."""
+        return self._aftermath.old_failure
+
+    @property
+    def new_failure(self) -> str:
+        return self._aftermath.new_failure
+
+    @property
+    def new_serves(self) -> bool:
+        """Until that undo, the new version passed its health check and had not crashed."""
+        return self._aftermath.new_serves
 
     def decide(self, *, is_approved: bool) -> None:
         """The first decision stands. A signal handler may call this: unlike an Event, a SimpleQueue is reentrant."""
@@ -92,7 +118,7 @@ class Switch(threading.Thread):
 
     def _step(self, site: int) -> None:
         answer = self._run.deploys.ask(lambda: self._report(site), self._say, self._run.judging.wait_s)
-        self._state, self._has_failed = answer.state, False
+        self._state, self._aftermath, self._has_failed = answer.state, answer.aftermath, False
         with self._renewing(site):
             for command in answer.commands:
                 try:
@@ -148,17 +174,24 @@ class Switch(threading.Thread):
             if containers is None:
                 lost.add(number)
             else:
-                reported += (_described(number, container) for container in containers)
+                reported += (_described(number, container) for container in containers if self._is_reported(container))
+        start_s = self._run.start_limit_s(container for containers in listed for container in containers or ())
         engines = Engines(tuple(reported), frozenset(lost), self._has_failed, self._is_cancelled, self._is_approved)
-        return Report(site, self._state, self._request, engines)
+        return Report(site, self._state, replace(self._request, start_s=start_s), engines)
 
     def _containers_on(self, host: Host) -> list[Container] | None:
         try:
-            return list(filter(self._is_reported, host.containers(self._run.project, self.name)))
+            containers = host.containers(self._run.project, self.name)
+            if self._is_holding:
+                containers = [self._probes.checked(host.engine, container) for container in containers]
         except FAILURES:
             return None
+        self._seen_running.update(container.id for container in containers if container.is_running)
+        return containers
 
     def _is_reported(self, container: Container) -> bool:
+        if self._is_holding and container.id in self._seen_running:  # an old one may end again after the undo
+            return True
         return container.is_running or (self._replacement is not None and self._replacement.involves(container))
 
     def _obey(self, command: Command) -> None:
@@ -166,9 +199,13 @@ class Switch(threading.Thread):
         hosts = self._run.hosts
         match command.verb:
             case Verb.START if self._replacement and self._request.stops_first:
+                self._is_holding = self._replacement.has_old
                 self._replacement.swap()
             case Verb.START if self._replacement:
                 self._replacement.start()
+            case Verb.ADMIT if self._replacement and not self._is_admitted:
+                self._replacement.admit()
+                self._is_admitted = True
             case Verb.SWITCHED:
                 self.is_serving = True
             case Verb.PASSED:
@@ -194,6 +231,7 @@ def _described(host: int, container: Container) -> protocol.Container:
         is_restarting=container.status == "restarting",
         restarts=container.restarts,
         health=container.health,
+        start_period_s=container.healthcheck.start_period_s,
         try_label=container.labels.get("rosterd.try", "").strip(),
         fallback_label=container.labels.get("rosterd.fallback", "").strip(),
     )

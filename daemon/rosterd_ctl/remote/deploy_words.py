@@ -75,7 +75,8 @@ def _of_request(request: Request) -> Iterator[str]:
     yield from (f"--try={quote(path)}" for path in judging.paths)
     yield from (f"--closes={quote(path)}" for path in judging.closed)
     yield from (f"--skip-balancer={balancer}" for balancer in judging.skipped)
-    yield f"--wait={judging.wait_s}"
+    # 0.5.0 has one limit, for which an old version that runs beside the new one would also drain.
+    yield f"--wait={max(judging.wait_s, request.start_s if request.stops_first else 0)}"
     if judging.watch_s is not None:
         yield f"--watch={judging.watch_s}"
     flags = {
@@ -107,4 +108,6 @@ def _answer_in(output: str, report: Report) -> Answer:
                 exit_code = int(code)
             case [verb, *refs] if verb in tuple(Verb):
                 commands.append(Command(Verb(verb), tuple(report.engines.among(refs))))
+                if verb == Verb.START and report.request.admits:  # 0.5.0 switches without asking
+                    commands.append(Command(Verb.ADMIT))
     return Answer(report.site, state, tuple(commands), exit_code)

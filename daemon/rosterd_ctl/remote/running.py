@@ -32,6 +32,16 @@ def folder_of(project: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class Healthcheck:
+    """A container's HEALTHCHECK. `limit_s` is the longest that Docker takes to call a new container unhealthy."""
+
+    command: tuple[str, ...] = ()
+    timeout_s: float = 0.0
+    start_period_s: float = 0.0
+    limit_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     id: str
     name: str
@@ -47,6 +57,7 @@ class Container:
     ports: tuple[Port, ...] = ()
     started_at: float = 0.0
     restart_policy: Document = field(default_factory=dict)
+    healthcheck: Healthcheck = Healthcheck()
 
     @property
     def short_id(self) -> str:
@@ -145,6 +156,7 @@ def container_in(inspected: Document) -> Container:
         health=(state.get("Health") or {}).get("Status", ""),
         started_at=datetime.fromisoformat(state["StartedAt"]).timestamp(),
         restart_policy=inspected["HostConfig"]["RestartPolicy"],
+        healthcheck=healthcheck_in(inspected["Config"]),
         image_id=inspected["Image"],
         environment=environment_in(inspected),
         mounts=_mounts_in(inspected),
@@ -155,6 +167,20 @@ def container_in(inspected: Document) -> Container:
             if each["HostPort"].isdigit()
         ),
     )
+
+
+def healthcheck_in(config: Document) -> Healthcheck:
+    """Docker has times in nanoseconds, and 0 for its defaults."""
+    check = config.get("Healthcheck") or {}
+    interval_s, timeout_s = (check.get(key, 0) / 1e9 or 30.0 for key in ("Interval", "Timeout"))
+    start_period_s = check.get("StartPeriod", 0) / 1e9
+    kind, *command = check.get("Test") or ["NONE"]
+    if kind == "NONE":
+        return Healthcheck(start_period_s=start_period_s, limit_s=start_period_s)
+    if kind == "CMD-SHELL":
+        command = [*(config.get("Shell") or ("/bin/sh", "-c")), *command]
+    limit_s = start_period_s + (check.get("Retries") or 3) * (interval_s + timeout_s)
+    return Healthcheck(tuple(command), timeout_s, start_period_s, limit_s)
 
 
 def neighbour_in(listed: Document) -> Container:

@@ -12,6 +12,13 @@ if TYPE_CHECKING:
 
 STARTING, HEALTHY = "starting", "healthy"
 
+LIST_NOW = "rosterd-list-now"
+"""An exec of this name, created but never started, has a host list a container before its HEALTHCHECK has passed.
+
+`rosterctl` asks so while the balancers hold the site's requests, and runs the HEALTHCHECK itself. A label would apply
+to every later start too.
+"""
+
 _COMPOSE = "com.docker.compose."
 _HEALTH = re.compile(r"\((?:health: )?(starting|healthy|unhealthy)\)$")
 """The list has the result of HEALTHCHECK only in its text, such as `Up 5 seconds (health: starting)`."""

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
 from rosterd_node.json_log import log
-from rosterd_node.registrar.containers import exposed_ports, is_stop_signal
+from rosterd_node.registrar.containers import LIST_NOW, exposed_ports, is_stop_signal
 from rosterd_node.registrar.docker_reader import DockerReader, status_of
 
 if TYPE_CHECKING:
@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
     from rosterd_node.registrar.findings import Finding
 
-EVENT_FILTERS = {"event": ["start", "kill", "die", "destroy", "rename", "connect", "disconnect", "health_status"]}
+EVENT_FILTERS = {
+    "event": ["start", "kill", "die", "destroy", "rename", "connect", "disconnect", "health_status", "exec_create"]
+}
 PASS_INTERVAL_S = 2.0
 DEFAULT_STOP_TIMEOUT_S = 10
 KILLED_WITHIN_S = 3.0
@@ -37,6 +39,8 @@ class Engine:
         self._stopping_until: dict[str, float] = {}
         self.stopped: Collection[str] = ()
         """The latest containers to have got their stop signal since their start. Each change makes a new value."""
+        self.listed_early: set[str] = set()
+        """The containers that have got `LIST_NOW` since their start."""
         self._reported: Collection[Finding] = ()
         self._exit_code: int | None = None
 
@@ -98,6 +102,12 @@ class Engine:
                 elif event["Action"] == "start":
                     self._stopping_until.pop(container, None)
                     self.stopped = tuple(each for each in self.stopped if each != container)
+                elif event["Action"] == "die":
+                    self.listed_early.discard(container)
+                elif event["Action"].split() == ["exec_create:", LIST_NOW]:
+                    self.listed_early.add(container)
+                elif event["Action"].startswith("exec_create"):  # as for each of Docker's own probes
+                    continue
                 self.wake()
         finally:
             # A restarted engine has a new socket, which only a new start of this container mounts.

@@ -90,7 +90,8 @@ class HostRegistrar:
     def _with_state(self, run: Run, container: Container) -> Run:
         is_stopping, is_unhealthy = self._engine.is_stopping(container.id), container.health == UNHEALTHY
         tags = run.tags | {"node": container.name}  # it may have been renamed
-        return replace(run, tags=tags, is_fit=container.is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
+        is_fit = container.is_fit or container.id in self._engine.listed_early
+        return replace(run, tags=tags, is_fit=is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
 
     def _report(
         self, runs: Sequence[Run], containers: Collection[Container], refusals: Sequence[listing.Problem]

@@ -184,7 +184,7 @@ class Balancer:
             is_waiting = decision.deploy == before
             if decision.commands or decision.exit_code is not None or (is_waiting and self._scheduler.now >= look_at):
                 answer = Answer(report.site, token_of(driver.deploy), decision.commands or (LOOK,), decision.exit_code)
-                pipe.write(line_of(answer).decode())
+                pipe.write(line_of(replace(answer, aftermath=driver.deploy.aftermath)).decode())
                 driver.is_busy = False
                 return
             if is_waiting:

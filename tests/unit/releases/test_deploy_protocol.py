@@ -31,7 +31,7 @@ VERSION_1 = {
     Report(1, "s", REQUEST, Engines((CONTAINER,), frozenset({1}), True, True, True)): b"""
         {"type": "Report", "site": 1, "state": "s",
          "request": {"name": "shop/app", "owner": "ann", "hosts": ["web1"], "stops_first": true, "only_recovers": true,
-            "judging": {"wait_s": 9, "watch_s": 3, "paths": ["/a"], "closed": ["/b"], "skipped": ["lb2"],
+            "judging": {"given_wait_s": 9, "watch_s": 3, "paths": ["/a"], "closed": ["/b"], "skipped": ["lb2"],
                 "no_fallback": true, "is_rollback": true}},
          "engines": {"lost_hosts": [1], "has_failed": true, "is_interrupted": true, "is_approved": true,
             "containers": [{"host": 0, "id": "c1", "name": "app", "hostname": "h", "is_running": false, "restarts": 1,

@@ -24,6 +24,7 @@ class Interest(NamedTuple):
     services: Collection[str] = ()
     every_s: float = IDLE_EVERY_S
     tables: Collection[str] = ()
+    with_backends: bool = False
 
 
 class Follower(Protocol):
@@ -39,11 +40,13 @@ class CounterFeed:
         self._socket, self._haproxy, self._clock = socket, haproxy, clock
         self._wakeups: dict[Follower, asyncio.Event] = {}
 
-    async def read(self, services: Collection[str], tables: Collection[str] = ()) -> Reading:
+    async def read(
+        self, services: Collection[str], tables: Collection[str] = (), *, with_backends: bool = False
+    ) -> Reading:
         """Read once. Raises `ProxyError`."""
         running = self._haproxy.running
         present = running.backends.keys() & services if running else ()  # HAProxy refuses a name that it lacks
-        return await read_counters(self._socket, present, tables)
+        return await read_counters(self._socket, present, tables, with_backends=with_backends)
 
     async def serve(self, follower: Follower) -> None:
         """Feed a follower until cancelled."""
@@ -53,7 +56,7 @@ class CounterFeed:
             began_at, interest, reading = self._clock(), follower.interest(took_s), None
             if interest.services or interest.tables:
                 with contextlib.suppress(ProxyError):  # the loop reports it
-                    reading = await self.read(interest.services, interest.tables)
+                    reading = await self.read(interest.services, interest.tables, with_backends=interest.with_backends)
             await follower.take(reading)
             now = self._clock()
             took_s = now - began_at

@@ -17,8 +17,10 @@ from rosterd.model import AdminState, Member, ParsedConfig, Running, ServerKey, 
 from rosterd.proxy.config_text.steering_lines import why_no_fallback
 from rosterd.releases.containers import names_in
 from rosterd.releases.counters import NOTHING, Counters, Reading, Tally, increases, total
-from rosterd.releases.evidence import Evidence, Usual, baseline_of
+from rosterd.releases.evidence import Evidence, History, Usual, baseline_of
 from rosterd.releases.findings import Notes
+from rosterd.releases.pause import Cost
+from rosterd.releases.rehearsal import Visit
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import LEASE_S, Standing
 from rosterd.releases.switch import (
@@ -44,6 +46,7 @@ from rosterd.services.blocks import DeclaredService
 from rosterd.settings import ServiceSettings, Settings
 from rosterd_node.route_syntax import check_path
 from rosterd_node.sites import tags_in
+from rosterd_node.tags import CONTAINER
 
 JUDGE_FOR_S: Final = 600.0
 """After `rosterd-deploy` has died, the old version's error rate is a measure for this long."""
@@ -71,6 +74,17 @@ def members_in(scene: Scene, service: ServiceSettings) -> Iterator[Member]:
             yield entry.subject
 
 
+def containers_in(scene: Scene) -> dict[tuple[str, int], str]:
+    """Return the container behind each service and server id."""
+    containers = {}
+    for service, servers in scene.running.backends.items() if scene.running else ():
+        for name, server in servers.items():
+            entry = scene.table.entries.get(name)
+            if entry and isinstance(entry.subject, Member) and CONTAINER in entry.subject.tags:
+                containers[service, server.id] = entry.subject.tags[CONTAINER]
+    return containers
+
+
 def services_of(scene: Scene, identities: frozenset[str]) -> frozenset[str]:
     members = [each for each in scene.table.members() if identity_of(each) in identities]
     return frozenset(each.name for each in scene.services if any(each.matches(member.tags) for member in members))
@@ -92,6 +106,10 @@ class DeployWatch:
     is_fallback_over: bool = False
     may_have_visits: bool = True
     """False only if this process has known the deploy since before its hold, and has held each new server."""
+    cost: Cost | None = None
+    """Counted from the first held request."""
+    old_visits: dict[tuple[str, str], Visit] = field(default_factory=dict)
+    """By service and path, what the old version gave before it was stopped."""
     _has_held: bool = False
     _phase_since: float | None = None
     _settings: Mapping[str, ServiceSettings] = field(default_factory=dict)
@@ -135,6 +153,10 @@ class DeployWatch:
         self._has_held |= switch.holds_requests
         if switch.phase is Phase.OVER and self.switch.phase in (Phase.KEPT, Phase.DROPPED) and self.switch.new:
             self._removed = self.steering.aside
+        if switch.holds_requests and not self.switch.holds_requests and not switch.new:
+            self.cost = self.cost or Cost()
+        if (switch.old, switch.holds_requests) != (self.switch.old, self.switch.holds_requests):
+            self._steered_phase = None
         if switch.phase > self.switch.phase:
             self._phase_since, self.is_fallback_over = now, False
         self.switch = replace(switch, phase=max(switch.phase, self.switch.phase), new=switch.new or self.switch.new)
@@ -150,14 +172,16 @@ class DeployWatch:
         phase, parts = self.switch.phase, []
         for name, service in self._settings.items():
             parts.append(set_aside(phase, name, self.seats[name], has_cookies=service.sticky == "cookie"))
-            if self.switch.holds_requests or (phase is Phase.DROPPED and self.is_unvisited):
+            if self.switch.holds_requests:
                 parts.append(hold(phase, name, self.seats[name]))
+            elif phase is Phase.DROPPED and self.is_unvisited:
+                parts.append(hold(phase, name, [seat for seat in self.seats[name] if seat.side is Side.NEW]))
             parts.append(keep_aside(self._removed, name, self.seats[name]))
             parts.append(bring_back(phase, name, self.seats[name]))
             self._note_check_paths(scene, service, members[name])
             self._note_names(service, members[name])
             if self._has_fragments(scene, service):
-                parts.append(count_routes(phase, name))
+                parts.append(count_routes(name) if self._is_counting else NO_STEERING)
                 if self.switch.falls_back:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
         checks = own_checks(self._check_paths, self._check_names)
@@ -244,8 +268,12 @@ class DeployWatch:
     # --- evidence --------------------------------------------------------------------------------------------------
 
     @property
+    def _is_counting(self) -> bool:
+        return self.switch.phase <= (Phase.DROPPED if self.cost else Phase.SWITCHED)
+
+    @property
     def counted_services(self) -> list[str]:
-        if self.switch.phase > Phase.SWITCHED:
+        if not self._is_counting:
             return []
         return [name for name, each in self._settings.items() if each.mode == "http"]
 
@@ -253,35 +281,43 @@ class DeployWatch:
     def lacks_history(self) -> bool:
         return any(service not in self.evidence for service in self.counted_services)
 
-    def count(self, reading: Reading, usual: Mapping[str, Usual], now: float) -> None:
+    def count(self, reading: Reading, usual: Mapping[str, Usual], history: History, now: float) -> None:
         is_same_worker = reading.pid == self._tally.pid
         table = reading.tables.get(TRIAL, {})
         gains = increases(self._table if is_same_worker else {}, table)
         self._tally, self._table = self._tally.after(reading.pid, reading.counters), table
+        if self.cost and reading.of_services:
+            for service in self.counted_services:
+                self.cost.note_routes(_of_service(gains, service))
+            rows = {**reading.counters, **reading.of_services}
+            own = {key: row for key, row in rows.items() if key[0] in self.services}
+            self.cost.note_counters(own, is_same_worker=is_same_worker)
         for service in self.counted_services:
             if service in self.evidence:
                 if not is_same_worker:
                     self.evidence[service].forget_waiting()
                 self._count(service, _of_service(gains, service), now)
             elif HISTORY in reading.tables or TRIAL not in reading.tables:
-                self.evidence[service] = self._history(service, reading, usual.get(service, Usual()))
+                self.evidence[service] = self._history(service, reading, usual.get(service, Usual()), history)
         if self._resumed_at is not None:
             length_s = Verdict.sum_of(self._verdicts.values()).watch_length_s(self.switch.watch_s or None)
             if now >= self._resumed_at + length_s:
                 self._resumed_at = None
 
-    def _history(self, service: str, reading: Reading, usual: Usual) -> Evidence:
+    def _history(self, service: str, reading: Reading, usual: Usual, history: History) -> Evidence:
         """The old servers are not always named yet, so those that were there before stand for them."""
         keys = *self._keys(service, Side.OLD), *self._keys(service, Side.OTHER)
         lifetime = total(reading.counters[key].since(Counters()) for key in keys if key in reading.counters)
         evidence = Evidence(baseline_of(usual.sample, lifetime), usual)
-        old = self._ids(service, Side.OLD) | self._ids(service, Side.OTHER)
+        old = history.with_earlier_runs(service, self._ids(service, Side.OLD) | self._ids(service, Side.OTHER))
         for table in reading.tables.values():
             evidence.note_old(NOTHING, _of_service(table, service), old)
         return evidence
 
     def _count(self, service: str, gains: Mapping[str, int], now: float) -> None:
         evidence, ended, switch = self.evidence[service], self._tally.ended, self.switch
+        if switch.phase > Phase.SWITCHED:
+            return
         side = Side.OLD if switch.phase < Phase.WARMING else Side.NEW
         sample = total(ended[key] for key in self._keys(service, side) if key in ended)
         if side is Side.OLD:
@@ -320,6 +356,8 @@ class DeployWatch:
 
     def standing(self, running: Running | None, hosts: Mapping[str, str]) -> Standing:
         seats = [seat for each in self.seats.values() for seat in each]
+        counts_routes = bool(self._no_fallback) and not any(self._no_fallback.values())
+        cost = self.cost if counts_routes else None
         return Standing(
             phase=self.switch.phase,
             is_settled=self._is_settled(running, hosts),
@@ -327,7 +365,9 @@ class DeployWatch:
             new_up=sum(seat.is_up for seat in seats if seat.side is Side.NEW),
             slow_start_s=max((each.slow_start_s for each in self._settings.values()), default=0.0),
             no_fallback=next(filter(None, self._no_fallback.values()), "") if self.switch.falls_back else "",
-            verdict=self.verdict,
+            verdict=replace(self.verdict, got=cost.got) if cost else self.verdict,
+            held=cost.held if cost else None,
+            waiting=cost.waiting if cost else 0,
         )
 
 

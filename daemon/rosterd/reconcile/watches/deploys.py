@@ -11,7 +11,7 @@ from typing import Any, Final
 import structlog
 
 from rosterd.reconcile.watches.counter_feed import CounterFeed, Interest
-from rosterd.reconcile.watches.deploy_watch import DeployWatch, Scene, services_of
+from rosterd.reconcile.watches.deploy_watch import DeployWatch, Scene, containers_in, services_of
 from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases import deploy_query
 from rosterd.releases.counters import Reading
@@ -171,9 +171,10 @@ class Deploys:
         if not self._running:
             return Interest(tables=tables)
         is_trial = any(each.switch.phase in ON_TRIAL and not each.is_abandoned(now) for each in self._running)
+        has_pause = any(watch.cost and not watch.is_abandoned(now) for watch in self._running)
         # A crawler fills the table, and reading that must leave time for the rest.
-        every_s = min(COUNT_EVERY_S, max(TRIAL_EVERY_S, 4 * took_s)) if is_trial else COUNT_EVERY_S
-        return Interest(services, every_s, tables)
+        every_s = min(COUNT_EVERY_S, max(TRIAL_EVERY_S, 4 * took_s)) if is_trial or has_pause else COUNT_EVERY_S
+        return Interest(services, every_s, tables, with_backends=has_pause)
 
     def _is_history_due(self, now: float) -> bool:
         if now < self._history_due_at or not self._errors.usual:
@@ -184,11 +185,12 @@ class Deploys:
         now = self._clock()
         if reading is not None and HISTORY in reading.tables:
             self._history.note(reading.pid, reading.tables[HISTORY])
+            self._history.note_containers(containers_in(self._around.scene()))
             self._history_due_at = now + HISTORY_EVERY_S
             reading = replace(reading, tables={**reading.tables, HISTORY: self._history.counts})
         for watch in self._running:
-            if reading is not None and reading.counters:
-                watch.count(reading, self._errors.usual, now)
+            if reading is not None and (reading.counters or reading.of_services):
+                watch.count(reading, self._errors.usual, self._history, now)
             if reason := watch.why_worse(now):
                 watch.switch = replace(watch.switch, phase=Phase.UNDONE)
                 log.warning("deploy.undone", deploy=watch.switch.name, reason=reason)

@@ -1,0 +1,57 @@
+"""Runs the HEALTHCHECK of containers that are starting, since Docker's first probe may come a whole interval later."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from dataclasses import dataclass, replace
+from typing import Final
+
+from docker.errors import APIError
+
+from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.running import Container
+from rosterd_node.registrar.containers import HEALTHY, LIST_NOW, STARTING
+
+INTERVAL_S: Final = 0.5
+
+
+@dataclass(slots=True)
+class _Probe:
+    process: str
+    began_at: float
+    has_passed: bool = False
+
+
+class Probes:
+    """With `lists_early`, the balancers learn of a container before it has passed, so they must hold its requests."""
+
+    def __init__(self, *, lists_early: bool = False) -> None:
+        self._lists_early = lists_early
+        self._latest: dict[tuple[str, float], _Probe] = {}
+
+    def checked(self, engine: Engine, container: Container) -> Container:
+        """Return the container as healthy once a probe has passed. One call starts a probe, and the next reads it."""
+        if container.status == "running" and container.health == STARTING and container.healthcheck.command:
+            with contextlib.suppress(APIError):  # it has just ended, or lacks the program: Docker will say so
+                if self._has_passed(engine, container):
+                    return replace(container, health=HEALTHY)
+        return container
+
+    def _has_passed(self, engine: Engine, container: Container) -> bool:
+        api, run = engine.api, (container.id, container.started_at)
+        if probe := self._latest.get(run):
+            if probe.has_passed:
+                return True
+            exit_code = api.exec_inspect(probe.process)["ExitCode"]
+            age_s = time.monotonic() - probe.began_at
+            probe.has_passed = exit_code == 0 and age_s <= container.healthcheck.timeout_s
+            # An exec cannot be killed, so one that hangs gets no successor.
+            if probe.has_passed or exit_code is None or age_s < INTERVAL_S:
+                return probe.has_passed
+        elif self._lists_early:
+            api.exec_create(container.id, [LIST_NOW])
+        process = api.exec_create(container.id, list(container.healthcheck.command), stdout=False, stderr=False)["Id"]
+        self._latest[run] = _Probe(process, time.monotonic())
+        api.exec_start(process, detach=True)
+        return False
