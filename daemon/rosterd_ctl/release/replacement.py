@@ -18,6 +18,7 @@ from rosterd_ctl.release.snapshot import Snapshot
 from rosterd_ctl.remote.engine import FAILURES
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, container_in
 from rosterd_node.registrar.swap import Swap, stop
 
@@ -138,7 +139,7 @@ class Replacement:
 
     # --- how the new containers fare -------------------------------------------------------------------------------
 
-    def is_ready(self) -> bool:
+    def is_ready(self, probes: Probes | None = None) -> bool:
         """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died."""
         is_ready = True
         for host, container in self.new():
@@ -148,7 +149,8 @@ class Replacement:
                 raise self._failure(host, container, "has ended after its start")
             if container.health == "unhealthy":
                 raise self._failure(host, container, "fails its HEALTHCHECK")
-            is_ready &= container.health != "starting"
+            checked = probes.checked(host.engine, container) if probes else container
+            is_ready &= checked.health != "starting"
         return is_ready
 
     def is_steady(self) -> bool:

@@ -90,7 +90,7 @@ class Rollout:
 
     def _replacement_for(self, step: Step) -> Replacement:
         if step.service.kind is Kind.SITE:
-            return Unit(self._run.project, step, self._journal.locks, self._run.judging.wait_s, self._units)
+            return Unit(self._run, step, self._journal.locks, self._units)
         return Replacement(self._run.project, step, self._journal.locks)
 
     def _take(self, step: Step) -> None:
@@ -100,7 +100,7 @@ class Rollout:
         needs = {name for part in (*step.apps, step) for name in part.service.needs}
         for needed in (part for part in self._unjudged if part.name in needs):
             with self._on_trial(needed):
-                self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._run.judging.wait_s)
+                self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._limit_s(needed))
         replacement = self._replacement_for(step)
         say(f"{service.name}: {step.action.value}" + "".join(f", with {app.service.name}" for app in step.apps))
         self._replacements.append(replacement)
@@ -166,7 +166,7 @@ class Rollout:
             if replacement.has_old:
                 self._await_steady(replacement)
             else:
-                self._await(replacement.is_ready, f"the HEALTHCHECK of {replacement.name}", self._run.judging.wait_s)
+                self._await(replacement.is_ready, f"the HEALTHCHECK of {replacement.name}", self._limit_s(replacement))
             replacement.commit()
             self._record_data()
 
@@ -182,8 +182,11 @@ class Rollout:
     def _await_steady(self, replacement: Replacement) -> None:
         if not replacement.is_steady():
             say(f"{replacement.name}: watching its first {STEADY_S:g} s")
-        limit_s = self._run.judging.wait_s + STEADY_S
+        limit_s = self._limit_s(replacement) + STEADY_S
         self._await(replacement.is_steady, f"the HEALTHCHECK of {replacement.name}", limit_s)
+
+    def _limit_s(self, replacement: Replacement) -> float:
+        return self._run.start_limit_s(container for _, container in replacement.new())
 
     def _await(self, is_done: Callable[[], bool], what: str = "", limit_s: float | None = None) -> None:
         """A site tells its own progress, and has its own limits."""

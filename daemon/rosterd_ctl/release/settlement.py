@@ -157,7 +157,9 @@ class Settlement:
             curable = [wanted for wanted in goal if wanted.name not in self._errors]
             if not self._remove_leftovers(curable, look):
                 faults = look.faults([wanted for wanted in curable if not self._is_excused(wanted)])
-                awaited = {fault.service for fault in faults if time.monotonic() < began_at + self._patience_s(fault)}
+                awaited = {
+                    fault.service for fault in faults if time.monotonic() < began_at + self._patience_s(fault, states)
+                }
                 if not awaited:
                     return look
                 if awaited - told:
@@ -166,8 +168,11 @@ class Settlement:
                 time.sleep(POLL_S)
             states = self._survey()
 
-    def _patience_s(self, fault: Fault) -> float:
-        return self._run.judging.wait_s + STEADY_S if fault.is_starting else GRACE_S
+    def _patience_s(self, fault: Fault, states: Sequence[HostState]) -> float:
+        if not fault.is_starting:
+            return GRACE_S
+        containers = (container for state in states for container in state.running(fault.service))
+        return self._run.start_limit_s(containers) + STEADY_S
 
     def _is_excused(self, wanted: Wanted) -> bool:
         return wanted.version is not Version.NEW and wanted.name in self._journal.ledger.attempt.excused

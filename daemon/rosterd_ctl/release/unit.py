@@ -16,9 +16,11 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.release.plan import Step
 from rosterd_ctl.release.replacement import Replacement
+from rosterd_ctl.release.switch import Run
 from rosterd_ctl.remote.engine import FAILURES
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
 from rosterd_ctl.remote.sockets import listens
 
@@ -28,10 +30,10 @@ POLL_S: Final = 0.25
 class Unit(Replacement):
     """`earlier` are the sites that this release has switched before."""
 
-    def __init__(self, project: str, step: Step, locks: Sequence[Lock], wait_s: float, earlier: Sequence[Unit]) -> None:
-        super().__init__(project, step, locks)
-        self._wait_s = wait_s
-        self._apps = [Replacement(project, app, locks) for app in step.apps]
+    def __init__(self, run: Run, step: Step, locks: Sequence[Lock], earlier: Sequence[Unit]) -> None:
+        super().__init__(run.project, step, locks)
+        self._run, self._probes = run, Probes()
+        self._apps = [Replacement(run.project, app, locks) for app in step.apps]
         self._upstreams = [unit for unit in earlier if any(self.name in part.step.proxies for part in unit.parts)]
         self._listeners: list[Replacement] = []
         """The apps whose old version accepts connections. Any other may never do so."""
@@ -57,18 +59,19 @@ class Unit(Replacement):
 
     def _await_new(self, app: Replacement) -> None:
         """The site's own health check may pass without the app, and would let requests in too early."""
-        give_up_at = time.monotonic() + self._wait_s
+        limit_s = self._run.start_limit_s(container for _, container in app.new())
+        give_up_at = time.monotonic() + limit_s
         while awaited := self._awaited_of(app):
             if self.is_cancelled:
                 raise CtlError(f"no longer waiting for {awaited}")
             if time.monotonic() >= give_up_at:
-                raise CtlError(f"waited {self._wait_s:g} s for {awaited}: if it needs longer, raise --wait")
+                raise CtlError(f"waited {limit_s:g} s for {awaited}: if it needs longer, raise --wait")
             time.sleep(POLL_S)
 
     def _awaited_of(self, app: Replacement) -> str:
         """Raises CtlError if the app has died."""
         must_be_healthy = any(part.step.service.needs.get(app.name) == "service_healthy" for part in self.parts)
-        if not app.is_ready() and must_be_healthy:
+        if not app.is_ready(self._probes) and must_be_healthy:
             return f"the HEALTHCHECK of {app.name}"
         if app in self._listeners and any(listens(host.engine, new.id) is False for host, new in app.new()):
             return f"{app.name} to accept connections"
@@ -118,6 +121,6 @@ class Unit(Replacement):
         self._wait_while(lambda: any(map(is_starting, host.containers(self.project, app.name))))
 
     def _wait_while(self, is_early: Callable[[], bool]) -> None:
-        give_up_at = time.monotonic() + self._wait_s
+        give_up_at = time.monotonic() + self._run.judging.wait_s
         while is_early() and time.monotonic() < give_up_at:
             time.sleep(POLL_S)

@@ -130,10 +130,10 @@ class World:
             releaser.open()
             releaser.release(Request(project, self.hosts, named), "commit")
 
-        return self._run(release, Options(Judging(wait_s=20, watch_s=watch_s), yes=True, **options), accidents)
+        return self._run(release, Options(Judging(given_wait_s=20, watch_s=watch_s), yes=True, **options), accidents)
 
     def roll_back(self, number=None, *, accidents=(), **options):
-        options = Options(Judging(wait_s=20, watch_s=3, is_rollback=True), yes=True, **options)
+        options = Options(Judging(given_wait_s=20, watch_s=3, is_rollback=True), yes=True, **options)
         return self._run(lambda releaser: releaser.roll_back(number), options, accidents)
 
     def wait(self, seconds):
