@@ -2,45 +2,22 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from rosterd.releases.script import engines_in
-from rosterd_ctl.remote.conversation import Program
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host
 from rosterd_node.deploy_protocol import Cancel, Judging, Report, Request, Verb
-from testbed.balancer import PROGRAM
 from tests.support import deploying
-from tests.support.deploying import MAX_STEPS, ask
+from tests.support.deploying import MAX_STEPS, LocalEngine, ask
 
 cluster = deploying.cluster
-
-
-class LocalEngine:
-    """Runs the commands for the balancer's container on this machine."""
-
-    def __init__(self, daemon, knows_protocol):
-        self.daemon, self.programs = daemon, []
-        self.options = [f"--settings={daemon.settings_file}", *([] if knows_protocol else ["--protocol=0"])]
-
-    def converse(self, _container, command):
-        self.programs.append(Program([*PROGRAM, *command[1:], *self.options], os.environ | dict(self.daemon.environ)))
-        return self.programs[-1]
-
-    def execute(self, _container, command):
-        done = self.daemon.command(*command[1:])
-        return done.returncode, done.stdout, done.stderr
-
-    def container(self, _name):
-        return {}
 
 
 @pytest.mark.parametrize("knows_protocol", [True, False])
 def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, knows_protocol):
     balancers, site = cluster(2, replicas=1)
-    engine = LocalEngine(balancers[0].daemon, knows_protocol)
+    engine = LocalEngine(balancers[0].daemon, knows_protocol=knows_protocol)
     deploys = Deploys(Host("", engine, "web1", "", "", ""))
     request, state, messages = Request("shop/app", "ann", ("web1",), Judging()), "", []
 

@@ -6,6 +6,7 @@ The balancers, `rosterd deploy-step` and the traffic are real. tests/e2e/test_de
 from __future__ import annotations
 
 import http.client
+import os
 import sys
 import threading
 import time
@@ -17,8 +18,9 @@ from itertools import count, cycle, islice
 
 import pytest
 
+from rosterd_ctl.remote.conversation import Program
 from rosterd_node import state_handler
-from testbed.balancer import Balancer, WebNode
+from testbed.balancer import PROGRAM, Balancer, WebNode
 from testbed.loopback import RPC_PORT
 from tests.support.release_server import ReleaseServer
 
@@ -42,8 +44,9 @@ class Site:
     containers: dict[str, WebNode] = field(default_factory=dict)
     _numbers: Iterator[int] = field(default_factory=lambda: count(1))
 
-    def start(self, version: str, statuses: Mapping[str, int] | None = None, **tags: str) -> WebNode:
-        server, number = ReleaseServer.start(), next(self._numbers)
+    def start(self, version: str, statuses: Mapping[str, int] | None = None, number: int = 0, **tags: str) -> WebNode:
+        """With a `number`, that container starts again."""
+        server, number = ReleaseServer.start(), number or next(self._numbers)
         server.play(version, statuses or {})
         program = f"{sys.executable} {state_handler.__file__} --rpc-addr={server.address}:{RPC_PORT}"
         all_tags = {**self.tags, "node": f"app-{number}", **tags}
@@ -111,6 +114,25 @@ class Run:
                 return self.exit_code
             self.step(*flags)
         raise AssertionError(self.messages)
+
+
+class LocalEngine:
+    """Runs the commands for the balancer's container on this machine."""
+
+    def __init__(self, daemon, *, knows_protocol=True):
+        self.daemon, self.programs = daemon, []
+        self.options = [f"--settings={daemon.settings_file}", *([] if knows_protocol else ["--protocol=0"])]
+
+    def converse(self, _container, command):
+        self.programs.append(Program([*PROGRAM, *command[1:], *self.options], os.environ | dict(self.daemon.environ)))
+        return self.programs[-1]
+
+    def execute(self, _container, command):
+        done = self.daemon.command(*command[1:])
+        return done.returncode, done.stdout, done.stderr
+
+    def container(self, _name):
+        return {}
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,67 @@
+"""A site that is stopped first, on a real balancer."""
+
+from __future__ import annotations
+
+import pytest
+
+from rosterd.releases.script import engines_in
+from rosterd_ctl.remote.deploys import Deploys
+from rosterd_ctl.remote.hosts import Host
+from rosterd_node.deploy_protocol import Aftermath, Judging, Report, Request, Verb
+from tests.support import deploying
+from tests.support.deploying import DECLARED, MAX_STEPS, LocalEngine, ask
+
+cluster = deploying.cluster
+
+
+def release(site, on_start, on_restore=None):
+    """Return the last answer and all messages. Each action follows the stop of the version that has run."""
+    deploys = Deploys(Host("", LocalEngine(site.balancer.daemon), "web1", "", "", ""))
+    request = Request("shop/app", "ann", ("web1",), Judging(600, watch_s=3), stops_first=True)
+    actions, state, messages = {Verb.START: on_start, Verb.RESTORE: on_restore}, "", []
+
+    def report():
+        return Report(number, state, request, engines_in(site.report(), is_approved=True))
+
+    with deploys.site() as number:
+        for _ in range(MAX_STEPS):
+            answer = deploys.ask(report, messages.append, patience_s=30)
+            state = answer.state
+            if answer.exit_code is not None:
+                return answer, "\n".join(messages)
+            for command in answer.commands:
+                if action := actions.get(command.verb):
+                    site.remove(*site.containers)
+                    action()
+    raise AssertionError(messages)
+
+
+@pytest.mark.parametrize(
+    ("new", "old", "expected"),
+    [
+        ({"GET /": 400}, {}, Aftermath("gives 400, the old one 200", new_serves=True)),
+        ({"CHECK /": 500}, {"GET /": 500}, Aftermath("returned 500", old_failure="gives 500, and gave 200")),
+    ],
+)
+def test_old_version_is_the_measure_without_any_visitor(cluster, new, old, expected):
+    _, site = cluster(replicas=1)
+    answer, messages = release(site, lambda: site.start("2", new), lambda: site.start("1", old, number=1))
+    found = answer.aftermath
+    assert (answer.exit_code, found.new_serves, bool(found.old_failure)) == (1, expected.new_serves, bool(old)), (
+        messages
+    )
+    assert expected.new_failure in found.new_failure
+    assert expected.old_failure in found.old_failure
+
+
+def test_requests_that_time_out_in_the_pause_are_counted_once(cluster):
+    [balancer], site = cluster(settings=DECLARED | {"declared": [{"hosts": ["*"], "wait_for_server_s": 1}]}, replicas=1)
+
+    def start_slowly():
+        site.start("2")
+        assert [ask(balancer, request).status for request in ("GET /", "POST /cart")] == [503, 503]
+
+    answer, messages = release(site, start_slowly)
+    assert answer.exit_code == 0, messages
+    assert "held 2 requests" in messages
+    assert "0 served, 0 rescued by the old version, 0 refused, 2 failed, 0 unanswered" in messages
