@@ -96,9 +96,10 @@ soak: ## Break things at random under load (MINUTES=n, SOAK_SEED=n, FAULTS=..., 
 	@compose/setup bench
 	$(call attended,.venv/bin/python -m tools.soak)
 
-simulate: ## Let everything happen to clusters in virtual time, and hold them to laws (SEEDS=1-1000, MAX_S=n, MEMBERS, BALANCERS, INCIDENTS)
+simulate: ## Hold clusters and releases to laws, in virtual time (SEEDS=1-1000, SEQUENCES=1-100, MAX_S=n, MEMBERS, BALANCERS, INCIDENTS)
 	@compose/setup test
 	@.venv/bin/python -m tests.simulation
+	@.venv/bin/python -m tests.simulation.releases
 
 fresh: ## Run demo and tests in bare Debian 12, 13, testing (DISTROS="13 testing", SUITES=demo, AS=root, JOBS=n); needs root
 	@compose/setup fresh

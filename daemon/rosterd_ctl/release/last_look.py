@@ -49,7 +49,7 @@ class Look:
     def _is_needed(self, wanted: Wanted, loser: Container) -> bool:
         if wanted.kind is Kind.MIGRATION:  # it is never stopped half way
             return True
-        if wanted.kind is not Kind.SITE:
+        if wanted.kind is not Kind.SITE or not wanted.replicas:  # nothing is to take its requests over
             return False
         if self.serving.silent:  # that HAProxy goes on as it was last told
             return True

@@ -29,7 +29,7 @@ from tests.simulation.releases.world import (
 )
 
 EVENTS = 4
-STEPS_OF_A_DEPLOY = 45
+STEPS_OF_A_DEPLOY = 48
 SITES, WORKERS = ("web", "admin"), ("worker", "mailer")
 APPS = (*SITES, *WORKERS)
 FLAWS = (
@@ -109,7 +109,7 @@ class Sequence:
         good = world.images["app"]
         command = self._run(f"deploy {world.build(**flaw)} with {flaw}", world.deploy)
         assert command.exit_code != 0, "a bad release is kept"
-        world.images["app"] = good
+        world.images["app"] = world.laptop.docker.build("app:latest", good["Version"], good["Behaviours"])
 
     def _named_release(self):
         name = self._random.choice(["db", "db", "web", "worker"])
@@ -161,8 +161,8 @@ class Sequence:
             return
         command = run(partial(world.deploy, *named), is_calm=True)
         if command.exit_code and self._lost_data():
-            for source in self._lost_data():
-                del self._places[source]
+            for name in self._lost_data():
+                del self._places[name]
             command = run(partial(world.deploy, *named, allows_new_data=True), is_calm=True)
         assert command.exit_code == 0, "a good deploy does not reach its goal"
 

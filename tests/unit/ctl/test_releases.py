@@ -6,7 +6,8 @@ import pytest
 
 from rosterd_ctl.release.history import Outcome
 from tests.simulation.releases.docker import Behaviour
-from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World
+from tests.simulation.releases.sequences import violation
+from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World, site
 
 SWITCHED = "the new version gets all requests"
 
@@ -146,3 +147,37 @@ def test_the_plan_says_that_a_drain_ends(world):
     world.balancer.drained.update(world.web2.docker.running("web"))
     world.build()
     assert "web is drained on web2" in ends(world.deploy(is_dry_run=True), 0).output
+
+
+def test_a_site_that_a_dead_run_has_added_goes_with_its_release(world):
+    world.services["admin"] = site("admin")
+    world.build()
+    ends(world.deploy(accidents=[Accident("worker: watching", world.kill)]), None)
+    ends(world.roll_back(), 0, "undone")
+    assert not world.running("admin")
+
+
+def test_a_repeated_rollback_stops_what_a_partial_one_has_left(world):
+    world.services["admin"] = site("admin")
+    release(world)
+    world.web1.docker.broken.add("worker")
+    ends(world.roll_back(), 1)
+    world.web1.docker.broken.clear()
+    ends(world.roll_back(), 0)
+    assert (world.running("admin"), world.running("worker")) == ([], ["app1"])
+
+
+def test_a_host_that_returns_with_the_current_version_is_not_forgotten(world):
+    world.web2.cut_off()
+    world.hosts = ["web1"]
+    world.build()
+    ends(world.deploy("worker"), 0)
+    world.web2.come_back()
+    ends(world.deploy(), 0)
+    assert world.running("web") == ["app2"]
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_sequence_of_accidents_breaks_no_law(seed):
+    if broken := violation(seed):
+        pytest.fail(broken)
