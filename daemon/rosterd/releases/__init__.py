@@ -14,4 +14,5 @@ since they answer different questions:
 `deploy` is the state machine of a site's deploy. It reads `containers`, and each balancer's `standing` by the
 `deploy_query`. `switch` says who gets the requests in each of its phases. `reconcile/watches` feeds all of these.
 Its client keeps the `deploy_state`, and speaks `rosterd_node.deploy_protocol` or the words of the `script`.
+`startup` limits its wait for containers, and `pause` measures what holding the requests has cost.
 """

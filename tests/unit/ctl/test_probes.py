@@ -1,0 +1,70 @@
+"""rosterctl's own runs of a HEALTHCHECK, and the time that it allows one."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from rosterd_ctl.release.switch import Judging, Run
+from rosterd_ctl.remote.probes import Probes
+from rosterd_ctl.remote.running import Container, healthcheck_in
+from rosterd_node.registrar.engine import Engine
+
+SECOND = 10**9
+
+
+def starting(**check):
+    healthcheck = healthcheck_in({"Healthcheck": {"Test": ["CMD-SHELL", "probe"], **check}})
+    return Container("c1", "app", {}, health="starting", healthcheck=healthcheck)
+
+
+class Api:
+    def __init__(self, exit_code):
+        self.exit_code, self.events, self.started = exit_code, [], []
+
+    def exec_create(self, container, command, **_):
+        self.events.append({"Actor": {"ID": container}, "Action": f"exec_create: {command[0]} {' '.join(command[1:])}"})
+        return {"Id": command}
+
+    def exec_start(self, process, **_):
+        self.started.append(process)
+
+    def exec_inspect(self, _process):
+        return {"ExitCode": self.exit_code}
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "timeout", "health"),
+    [(0, 0, "healthy"), (1, 0, "starting"), (None, 0, "starting"), (0, 1, "starting")],
+)
+def test_only_a_probe_that_passes_in_time_counts_and_only_for_that_start(exit_code, timeout, health):
+    probes, engine, container = Probes(), SimpleNamespace(api=Api(exit_code)), starting(Timeout=timeout)
+    assert [probes.checked(engine, container).health for _ in range(2)] == ["starting", health]
+    assert engine.api.started[0] == ["/bin/sh", "-c", "probe"]
+    assert probes.checked(engine, replace(container, started_at=1)).health == "starting"
+
+
+@pytest.mark.parametrize(
+    ("is_asked", "later", "listed"), [(True, [], {"c1"}), (True, ["die"], set()), (False, [], set())]
+)
+def test_registrar_lists_a_container_early_only_on_request_and_once(is_asked, later, listed):
+    api, registrar = Api(1), Engine(None)
+    Probes(lists_early=is_asked).checked(SimpleNamespace(api=api), starting())
+    registrar.follow([*api.events, *({"Actor": {"ID": "c1"}, "Action": action} for action in later)], lambda: None)
+    assert registrar.listed_early == listed
+
+
+@pytest.mark.parametrize(
+    ("wait_s", "check", "limit_s"),
+    [
+        (None, {"Test": ["NONE"]}, 60),
+        (None, {"Interval": SECOND, "Timeout": SECOND}, 60),
+        (None, {}, 180),
+        (None, {"Interval": 60 * SECOND, "StartPeriod": 100 * SECOND, "Retries": 1}, 190),
+        (60, {}, 60),
+    ],
+)
+def test_time_for_a_start(wait_s, check, limit_s):
+    assert Run("shop", "ann", [], None, Judging(wait_s)).start_limit_s([starting(**check)]) == limit_s
