@@ -227,7 +227,7 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
     targets = {mount.target for mount in service.mounts if mount.is_writable or not mount.digest}
     for host, container in present:
         variables |= _changed_variables(service, container, host.image_environments.get(container.image_id, {}))
-        yield from _lost_protections(container.labels, service.labels)
+        yield from lost_protections(container.labels, service.labels)
         for mount in service.mounts:
             mounted = container.mounts.get(mount.target)
             if mount.is_secret and mounted and mounted.source != shipped_path(project, mount):
@@ -236,7 +236,7 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
             if mount.holds_data and mount.target not in targets and mount.source not in host.untouched:
                 yield f"no longer has {mount.source} on {host.name} at {mount.target}"
     if released and not present:
-        yield from _lost_protections(released.labels, service.labels)
+        yield from lost_protections(released.labels, service.labels)
         variables = {name for name, _ in service.environment.items() ^ released.environment.items()}
         secrets = {mount.target for mount in service.mounts if mount.is_secret and mount not in released.mounts}
     if variables:
@@ -245,7 +245,7 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
         yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
 
 
-def _lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:
+def lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:
     """A rollback or an old checkout brings back the labels from before a site was closed."""
     for label, value in sorted(before.items()):
         if not label.startswith(PREFIX):

@@ -32,7 +32,7 @@ class Replacement:
         self.swaps: dict[Lock, Swap] = {}
         self._is_swapped = False
         self.is_committed = False
-        self.has_shown_log = False
+        self.has_failed = False
         self.snapshot: Snapshot | None = None
         self.started_at: float | None = None
 
@@ -173,9 +173,9 @@ class Replacement:
         return found
 
     def show_log(self, host: Host, container: Container) -> None:
-        self.has_shown_log = True
         say(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}")
 
     def _failure(self, host: Host, container: Container, what: str) -> CtlError:
+        self.has_failed = True
         self.show_log(host, container)
         return CtlError(f"{self.name} {what}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -29,6 +29,7 @@ from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.survey import state_of
 from rosterd_ctl.release.switch import Run, Switch
 from rosterd_ctl.release.unit import Unit
+from rosterd_ctl.release.way_forward import drops_protection, steps_forward
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 
 POLL_S: Final = 0.25
@@ -45,6 +46,8 @@ class Rollout:
     def __init__(self, run: Run, journal: Journal, supplies: Supplies, documents: Mapping[str, Document]) -> None:
         self._run, self._journal, self._supplies, self._documents = run, journal, supplies, documents
         self._switches: list[Switch] = []
+        self._cause = ""
+        self._is_interrupted = False
         self._replacements: list[Replacement] = []
 
     def carry_out(self, plan: Plan) -> Ending:
@@ -53,11 +56,11 @@ class Rollout:
             unended = [
                 f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
             ]
-            return Settlement(self._run, self._journal, self._supplies).settle(unended)
+            return Settlement(self._run, self._journal, self._supplies).settle(unended, list(self._failures()))
 
     def _try_out(self, plan: Plan) -> None:
         try:
-            on_interrupt(lambda: self._decide(is_approved=False))
+            on_interrupt(self._interrupt)
             for step in plan.steps:
                 self._take(step)
             self._await_verdicts()
@@ -70,8 +73,11 @@ class Rollout:
             self._journal.require_locks()
         except (KeyboardInterrupt, *FAILURES) as error:
             ignore_interrupts()
-            say(f"undoing the release: {cause_of(error)}")
+            self._cause = cause_of(error)
+            say(f"undoing the release: {self._cause}")
             self._undo()
+            if sites := self._stranded_sites(plan):
+                self._go_forward(steps_forward(plan, sites))
         else:
             self._keep(passed)
 
@@ -128,9 +134,12 @@ class Rollout:
             is_app = replacement not in self._replacements
             if is_app or not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
                 raise
-            say(f"going on without {replacement.name}: {cause_of(error)}")
-            replacement.revert()
-            self._replacements.remove(replacement)
+            self._give_up(replacement, error)
+
+    def _give_up(self, worker: Replacement, error: Exception) -> None:
+        say(f"going on without {worker.name}: {cause_of(error)}")
+        worker.revert()
+        self._replacements.remove(worker)
 
     def _create(self, replacement: Replacement) -> None:
         replacement.create(self._documents)
@@ -245,6 +254,62 @@ class Rollout:
                 replacement.revert()
             except FAILURES as error:
                 say(f"{replacement.name}: {cause_of(error)}")
+
+    def _stranded_sites(self, plan: Plan) -> list[str]:
+        """Return the sites that serve only in the new version, if that may run although it has failed."""
+        has_ended = all(switch.exit_code is not None for switch in self._switches)
+        if self._is_interrupted or not has_ended or drops_protection(plan, self._journal.history):
+            return []
+        certain = {unit.name for unit in self._units if not unit.has_lost_app and not self._was_judged_early(unit)}
+        stranded = (switch.name for switch in self._switches if switch.old_failure and switch.new_serves)
+        return [name for name in stranded if name in certain]
+
+    def _was_judged_early(self, unit: Unit) -> bool:
+        """Its old version may have failed only because a service that it uses was not back yet."""
+        others = (other for other in self._replacements if other is not unit and not other.is_committed)
+        undone = [part.name for other in others for part in other.parts if part.has_old]
+        return any(part.step.service.uses(name) for part in unit.parts for name in undone)
+
+    def _go_forward(self, steps: Sequence[Step]) -> None:
+        """Swap again, without a verdict. The record comes last, since until then the guards would take it back."""
+        self._replacements = []
+        try:
+            self._journal.require_locks()
+            for step in steps:
+                say(f"{step.service.name}: starting the new version after all, since there is no way back")
+                self._force(self._replacement_for(step))
+            passed = self._as_passed()
+            self._journal.require_locks()
+        except FAILURES as error:
+            say(f"undoing that too: {cause_of(error)}")
+            self._undo()
+        else:
+            self._keep(passed)
+
+    def _force(self, replacement: Replacement) -> None:
+        self._replacements.append(replacement)
+        try:
+            self._create(replacement)
+            replacement.swap()
+        except FAILURES as error:
+            if replacement.step.service.kind is Kind.SITE:
+                raise
+            self._give_up(replacement, error)
+
+    def _failures(self) -> Iterator[str]:
+        """Yield both errors of each site whose undo has not helped."""
+        release = self._journal.release
+        for switch in (switch for switch in self._switches if switch.old_failure):
+            new = f"has failed ({switch.new_failure or self._cause})"
+            old = f"the old one no longer serves ({switch.old_failure})"
+            if release.outcome is Outcome.FINISHING and switch.name in release.replaced:
+                yield f"the new version of {switch.name} {new}, but runs, since {old}: deploy a fix"
+            else:
+                yield f"the new version of {switch.name} {new}, and {old}: deploy a fix, or restore its data"
+
+    def _interrupt(self) -> None:
+        self._is_interrupted = True
+        self._decide(is_approved=False)
 
     def _decide(self, *, is_approved: bool) -> None:
         for unit in self._units:

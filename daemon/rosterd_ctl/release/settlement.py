@@ -60,7 +60,8 @@ class Settlement:
         self._errors: dict[str, str] = {}
         """Why a service could not be put right."""
 
-    def settle(self, unknown: Sequence[str] = ()) -> Ending:
+    def settle(self, unknown: Sequence[str] = (), failures: Sequence[str] = ()) -> Ending:
+        """`failures` are those that no last look finds, such as a broken page."""
         self._unknown += unknown
         try:
             states = self._survey()
@@ -73,7 +74,7 @@ class Settlement:
             look = self._await_goal(goal, states)
             self._retire(goal, look)
             if not self._unknown:
-                return self._conclude(goal, look)
+                return self._conclude(goal, look, failures)
         except FAILURES as error:
             self._unknown.append(cause_of(error))
         return Ending(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
@@ -205,12 +206,13 @@ class Settlement:
 
     # --- the outcome -----------------------------------------------------------------------------------------------
 
-    def _conclude(self, goal: Sequence[Wanted], look: Look) -> Ending:
+    def _conclude(self, goal: Sequence[Wanted], look: Look, failures: Sequence[str]) -> Ending:
         release, history = self._release, self._journal.history
         given_up = [wanted.name for wanted in goal if wanted.is_given_up]
         judged = [wanted for wanted in goal if not self._is_excused(wanted)]
         problems = [self._described(fault) for fault in look.faults(judged)]
         problems += (f"{name} has not got this release: run `rosterctl logs {name}`" for name in given_up)
+        problems = [*failures, *problems]
         outcome = Outcome.KEPT if self._has_passed else Outcome.UNDONE
         if problems:
             outcome = Outcome.PARTIAL

@@ -44,6 +44,10 @@ class Unit(Replacement):
     def parts(self) -> Sequence[Replacement]:
         return [*self._apps, self]
 
+    @property
+    def has_lost_app(self) -> bool:
+        return any(app.has_failed for app in self._apps)
+
     def create(self, documents: Mapping[str, Document]) -> None:
         for app in self._apps:
             app.create(documents)
@@ -70,8 +74,7 @@ class Unit(Replacement):
 
     def _awaited_of(self, app: Replacement) -> str:
         """Raises CtlError if the app has died."""
-        must_be_healthy = any(part.step.service.needs.get(app.name) == "service_healthy" for part in self.parts)
-        if not app.is_ready(self._probes) and must_be_healthy:
+        if not app.is_ready(self._probes):
             return f"the HEALTHCHECK of {app.name}"
         if app in self._listeners and any(listens(host.engine, new.id) is False for host, new in app.new()):
             return f"{app.name} to accept connections"
@@ -101,7 +104,7 @@ class Unit(Replacement):
     def _show_logs_of_apps(self) -> None:
         """A proxy's log seldom has the cause."""
         for app in self._apps:
-            if app.started_at is not None and not app.has_shown_log:
+            if app.started_at is not None and not app.has_failed:
                 with contextlib.suppress(*FAILURES):
                     app.show_log(*app.new()[0])
 
