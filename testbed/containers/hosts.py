@@ -65,10 +65,10 @@ class Host:
         self.pid = 0  # the first process of its namespaces
         self._network = network
         self._mac = f"02:00:00:00:01:{int(self.address.rpartition('.')[2]):02x}"  # the same after a reboot
-        self._path = ":".join([*map(str, programs), os.environ["PATH"]])
+        self._path = ":".join([str(folder / "bin"), *map(str, programs), os.environ["PATH"]])
         self._store = "--feature containerd-snapshotter" if containerd_store else "--storage-driver overlay2"
         self._unshare: subprocess.Popen[bytes] | None = None
-        for name in ("data", "etc", "home", "rosterctl"):
+        for name in ("bin", "data", "etc", "home", "rosterctl"):
             (folder / name).mkdir(parents=True)
         (folder / "resolv.conf").write_text(f"nameserver {network.address}\n")  # which refuses at once
 
@@ -105,6 +105,12 @@ class Host:
     def docker(self, *arguments: str) -> str:
         """Run a command of Docker that must succeed, and return its output."""
         return run("docker", f"--host={self.url}", *arguments)
+
+    def install(self, name: str, command: str) -> None:
+        """Give the host's scripts a program that runs this command."""
+        program = self.folder / "bin" / name
+        program.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        program.chmod(0o755)
 
     def load(self, *images: str) -> None:
         """Copy images from the machine's engine. This takes seconds; `Lab.add` has a quicker way."""

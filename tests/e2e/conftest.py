@@ -107,9 +107,9 @@ def lab(shared_lab: Lab) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def shared_web(shared_lab: Lab) -> Host:
-    """The file's host `web` after `rosterd-host init`, with the newest Docker."""
+    """The file's host `web` after `rosterctl setup`, with the newest Docker."""
     host = add_host(shared_lab, "web", newest=True)
-    host.run("./rosterd-host init")
+    host.run("rosterctl setup")
     return host
 
 

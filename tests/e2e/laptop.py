@@ -7,7 +7,6 @@ import os
 import shlex
 import shutil
 import subprocess
-import sys
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -16,6 +15,7 @@ import psutil
 from testbed.containers.hosts import Host, run
 from testbed.containers.lab import Lab
 from testbed.containers.quick_start import build
+from tests.e2e.readme import ROSTERCTL
 
 PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400
@@ -33,6 +33,7 @@ def base_images() -> dict[str, str]:
 
 class Laptop:
     def __init__(self, lab: Lab, images: dict[str, str], **options: bool) -> None:
+        self._lab = lab
         self.host = lab.add("laptop", images, **options)
         self.home, self._tools = self.host.home, self.host.folder / "tools"
         self._tools.mkdir()
@@ -41,13 +42,14 @@ class Laptop:
             f"IdentityFile {self._tools}/key\nUserKnownHostsFile {self._tools}/known\nStrictHostKeyChecking no\n"
         )
         # ssh finds its configuration by the user, and not by HOME.
-        programs = {
-            "ssh": f"{shutil.which('ssh')} -F {self._tools}/config",
-            "rosterctl": f"{sys.executable} -m rosterd_ctl",
-        }
-        for name, command in programs.items():
-            (self._tools / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
-            (self._tools / name).chmod(0o755)
+        self.host.install("ssh", f"{shutil.which('ssh')} -F {self._tools}/config")
+        self.host.install("rosterctl", ROSTERCTL)
+
+    def add_host(self, name: str, images: dict[str, str], **options: bool) -> Host:
+        """Add a bare host with sshd. It has the images under other names, which saves the time to send them."""
+        host = self._lab.add(name, {f"other-{tag}": image for tag, image in images.items()}, **options)
+        self.open_ssh(host)
+        return host
 
     def open_ssh(self, host: Host, *, forwards: bool = True) -> None:
         """Start sshd on a host, also after its reboot."""
@@ -70,7 +72,7 @@ class Laptop:
             "env",
             "-u",
             "DOCKER_HOST",
-            f"PATH={self._tools}:{os.environ['PATH']}",
+            f"PATH={self.host.folder}/bin:{os.environ['PATH']}",
             "sh",
             "-ec",
             script,
@@ -78,8 +80,8 @@ class Laptop:
 
 
 class Checkout:
-    def __init__(self, laptop: Laptop, folder: Path) -> None:
-        self._laptop, self.folder = laptop, folder
+    def __init__(self, laptop: Laptop, folder: Path, program: str = "rosterctl") -> None:
+        self._laptop, self.folder, self._program = laptop, folder, program
 
     def write(self, name: str, text: str) -> None:
         (self.folder / name).parent.mkdir(exist_ok=True)
@@ -117,7 +119,7 @@ class Checkout:
     @contextmanager
     def _started(self, arguments: str):
         # A test that runs in the background of a shell has inherited an ignored SIGINT.
-        script = f"cd {shlex.quote(str(self.folder))}; exec env --default-signal rosterctl {arguments} 2>&1"
+        script = f"cd {shlex.quote(str(self.folder))}; exec 2>&1 env --default-signal {self._program} {arguments}"
         with subprocess.Popen(
             self._laptop.command(script), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         ) as process:

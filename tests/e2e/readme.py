@@ -2,7 +2,7 @@
 
 def test_app_is_served(lab, web):
     write_project(web, "blog", {"app": {"image": "my-app", "labels": ["rosterd.hosts=blog"]}})
-    web.run("cd blog; docker compose up -d")
+    web.run("cd blog; rosterctl deploy")
     until_served(lab, web, 1, "blog")
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 from collections.abc import Mapping
 
 from compose import HOME
@@ -18,6 +19,7 @@ from testbed.containers.lab import Lab
 from testbed.containers.quick_start import build_app, failed
 from testbed.polling import until
 
+ROSTERCTL = f"{sys.executable} -m rosterd_ctl"
 SHOP = {"image": "my-app", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}
 PYTHON = ("/usr/bin/python3.13", "-S", "-c")
 """Runs code in a container of the application, which has no shell."""
@@ -36,15 +38,16 @@ def usual_images() -> dict[str, str]:
 
 
 def add_host(lab: Lab, name: str, **options: bool) -> Host:
-    """Add a host with the usual images, the two scripts, and the project `shop`. Nothing runs yet."""
+    """Add a host with the usual images, rosterctl, the two scripts, and the project `shop`. Nothing runs yet."""
     host = lab.add(name, usual_images(), **options)
+    host.install("rosterctl", ROSTERCTL)
     for script in ("rosterd-host", "rosterd-deploy"):
         shutil.copy(HOME / "compose" / script, host.home)
     write_project(host, "shop", {"app": SHOP})
     return host
 
 
-def write_project(host: Host, name: str, services: Mapping[str, object], **sections: object) -> None:
+def write_project(host: Host, name: str, services: Mapping[str, object], /, **sections: object) -> None:
     """Write a Compose file into the folder `name`."""
     (host.home / name).mkdir(exist_ok=True)
     (host.home / name / "compose.yaml").write_text(json.dumps({"services": services, **sections}))
@@ -57,10 +60,16 @@ def containers(host: Host, project: str, service: str = "app") -> list[str]:
 
 
 def remove_apps(host: Host) -> None:
-    """Remove all containers but rosterd's own."""
+    """Remove all containers but rosterd's own, and the projects' histories and data."""
     names = set(host.docker("ps", "--all", "--format={{.Names}}").split())
     if apps := names - {"rosterd-agent", "rosterd-balancer", "rosterd-registrar"}:
         host.docker("rm", "--force", "--volumes", *apps)
+    shutil.rmtree(host.folder / "rosterctl" / "projects", ignore_errors=True)
+
+
+def running_balancers(host: Host) -> list[str]:
+    """Return the name and the image of each."""
+    return host.docker("ps", "--filter=name=rosterd-balancer", "--format={{.Names}} {{.Image}}").splitlines()
 
 
 def rosterd(host: Host, arguments: str) -> str:

@@ -50,15 +50,15 @@ SIDECARS = {
 def test_deploy_and_drain_cover_both_sites_with_sidecars(lab: Lab) -> None:
     host = add_host(lab, "sidecars")
     write_project(host, "shop", {"app": APP, **SIDECARS}, volumes={"keys": {}})
-    deploy_and_drain(lab, host, "shop-balancer-1")
+    deploy_and_drain(lab, host, "../rosterd-deploy", "docker exec shop-balancer-1 rosterd")
 
 
 def test_deploy_and_drain_cover_both_sites(lab: Lab, web: Host) -> None:
     write_project(web, "shop", {"app": APP})
-    deploy_and_drain(lab, web, "rosterd-balancer")
+    deploy_and_drain(lab, web, "rosterctl deploy", "rosterctl")
 
 
-def deploy_and_drain(lab: Lab, host: Host, balancer: str) -> None:
+def deploy_and_drain(lab: Lab, host: Host, deploy: str, operate: str) -> None:
     def until_both_served(replicas: int, version: str) -> None:
         until_served(lab, host, replicas, "shop", version)
         until_served(lab, host, replicas, "admin", f"{version}-admin")
@@ -71,8 +71,8 @@ def deploy_and_drain(lab: Lab, host: Host, balancer: str) -> None:
         lab.stranger.traffic(host.address, "shop/", rate=10) as main,
         lab.stranger.traffic(host.address, "admin/", rate=10) as second,
     ):
-        host.run("cd shop; IMAGE=other-app ../rosterd-deploy --watch 2 app")
+        host.run(f"cd shop; IMAGE=other-app {deploy} --watch 2 app")
         until_both_served(2, "2")
-        host.docker("exec", balancer, "rosterd", "drain", "--wait", "60", containers(host, "shop")[0])
+        host.run(f"{operate} drain --wait 60 {containers(host, 'shop')[0]}")
         until_both_served(1, "2")
     assert failed(main) == failed(second) == []

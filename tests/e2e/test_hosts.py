@@ -1,19 +1,17 @@
-"""Containers on several hosts, set up by the commands of docs/setups/scripts.md."""
+"""Containers on several hosts, with rosterctl and with the commands of docs/setups/scripts.md."""
 
 from __future__ import annotations
 
 import json
-import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from compose import HOME
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
-from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import documented_with, failed
 from testbed.polling import until
-from tests.e2e.readme import add_host, rosterd, until_served
+from tests.e2e.readme import SHOP, add_host, rosterd, running_balancers, until_served, write_project
 
 pytestmark = needs_lab
 
@@ -37,38 +35,36 @@ def answers_to(asker: Host, host: Host, port: str, prefix: str = "") -> bool:
 
 def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
     web1, web2, web3 = add_hosts(lab, "web1", "web2", "web3")
-    token = web1.run("./rosterd-host init").strip()
-    web1.run("cd shop; docker compose up -d")
-    until_served(lab, web1, 1)
-    assert "rosterd" not in web1.run("iptables -S"), "one host needs no exception in Docker's filter"
-    assert "gets traffic" in rosterd(web1, "explain shop-app-1")
+    hosts = {"hosts": [web1.url, web2.url], "balancers": [web3.url]}
+    write_project(web1, "shop", {"app": SHOP}, name="shop", **{"x-rosterd": hosts})
 
-    joins = {web2: token, web3: web1.run("./rosterd-host token --balancer").strip()}
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda host: host.run(f"./rosterd-host join {joins[host]}"), joins))
-    web2.run("cd shop; docker compose up -d")
+    def rosterctl(arguments: str) -> str:
+        return web1.run(f"cd shop; rosterctl {arguments}")
+
+    rosterctl("setup")
+    rosterctl("deploy")
     for balancer in (web1, web3):
         until_served(lab, balancer, 2)
     assert rosterd(web1, "acme export-key") == rosterd(web3, "acme export-key")
     assert "rosterd-balancer" not in web2.docker("ps", "--all")
-    assert json.loads(rosterd(web1, "balancers --json"))["agree"]
+    assert json.loads(rosterctl("balancers --json"))["agree"]
 
     port = tags_of(web1, "shop-app-1@web2")["port"]
     assert answers_to(web3, web2, port)
     assert lab.stranger.get(web2.address, port=int(port)).status == 0
     assert not answers_to(web2, web1, tags_of(web1, "shop-app-1@web1")["port"])
     assert not answers_to(web3, web2, port, "docker run --rm --entrypoint env rosterd-registrar")
-    assert f"dport {port}" in web2.run("./rosterd-host firewall")
+    assert f"dport {port}" in rosterctl(f"firewall --on {web2.url}")
     web2.run("nft list ruleset")  # the host's older nft can read them
 
     with lab.stranger.traffic(web1.address) as first, lab.stranger.traffic(web3.address) as second:
-        assert "shop-app-1@web2" in web1.attempt("docker exec rosterd-balancer rosterd drain shop-app-1").stderr
-        rosterd(web3, "drain --wait 60 @web2")
+        assert "shop-app-1@web2" in web1.attempt("rosterctl drain shop-app-1").stderr
+        rosterctl(f"drain --on {web3.url} --wait 60 @web2")
         web2.docker("restart", "rosterd-agent", "rosterd-registrar")
-        web2.run("./rosterd-host up")
+        rosterctl(f"up --on {web2.url}")
         until_served(lab, web1, 1)
         assert tags_of(web1, "shop-app-1@web2").items() >= {"port": port, "state": "drain"}.items()
-        rosterd(web1, "ready --wait 60 shop-app-1@web2")
+        rosterctl("ready --wait 60 shop-app-1@web2")
         until_served(lab, web3, 2)
 
         web2.docker("kill", "shop-app-1")
@@ -87,10 +83,45 @@ def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
         web2.boot()
         until_served(lab, web3, 2)
 
-        web2.run("./rosterd-host leave")
+        rosterctl(f"leave --on {web2.url}")
         until_served(lab, web1, 1)
     assert failed(first) == failed(second) == []
-    assert "rosterd" not in web2.run("nft list ruleset 2>&1; iptables -S; docker ps --all; docker volume ls")
+    assert "rosterd" not in web2.run(
+        "nft list ruleset 2>&1; iptables -S; docker ps -a --format {{.Names}}; docker volume ls"
+    )
+
+
+def test_no_request_reaches_a_container_that_took_over_an_address(lab: Lab) -> None:
+    """The balancer's daemon is stopped, so HAProxy keeps the old server and only the host can protect it."""
+    (web,) = add_hosts(lab, "web")
+    web.run("rosterctl setup")
+    address = "docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'"
+    web.run("docker run -d --name shop --label rosterd.hosts=shop my-app")
+    until_served(lab, web, 1)
+    old, port = web.run(f"{address} shop"), tags_of(web, "shop@web")["port"]
+    web.run("docker exec rosterd-balancer supervisorctl -s unix:///run/node/supervisor.sock stop rosterd")
+
+    def require_no_way_to_the_successor() -> None:
+        assert web.run(f"{address} blog") == old
+        curl = f"curl -sf -m 2 --noproxy '*' http://{old.strip()}:8000/"
+        until(lambda: web.attempt(curl).returncode == 0, "the successor to listen", WITHIN_S, every_s=0.3)
+        assert not answers_to(web, web, port)
+        assert lab.stranger.get(web.address, timeout_s=2).status != 200
+
+    web.docker("kill", "rosterd-agent", "rosterd-registrar")
+    web.run("docker rm -f shop; docker run -d --name blog --restart always --label rosterd.hosts=blog other-app")
+    require_no_way_to_the_successor()
+    web.run("nft delete table bridge rosterd")
+    assert answers_to(web, web, port), "nothing but that table was in the way"
+
+    web.docker("start", "rosterd-agent", "rosterd-registrar")
+    until(lambda: "oifname" in web.run("rosterctl firewall"), "the port of the successor")
+    require_no_way_to_the_successor()
+
+    web.kill()
+    web.boot()
+    until_served(lab, web, 1, "blog")
+    require_no_way_to_the_successor()
 
 
 UNSTEADY_DOCKER = """#!/bin/sh
@@ -100,9 +131,17 @@ PATH=${PATH#*:} exec docker "$@"
 """Fails the first two reports of a deploy, as a lost ssh connection would."""
 
 
-def test_all_hosts_keep_or_drop_a_version_together(lab: Lab) -> None:
+def test_scripts_deploy_restore_and_upgrade(lab: Lab) -> None:
     web1, web2 = add_hosts(lab, "web1", "web2")
     web2.run(f"./rosterd-host join {web1.run('./rosterd-host init')}")
+    keep_or_drop_a_version_together(lab, web1, web2)
+    restore_from_a_backup(lab, web1)
+    upgrade_only_what_has_changed(web2)
+    refuse_a_broken_balancer(lab, web1)
+    cut_the_power_during_an_upgrade(lab, web1)
+
+
+def keep_or_drop_a_version_together(lab: Lab, web1: Host, web2: Host) -> None:
     migrate = {"image": "my-app", "command": ["/usr/bin/python3.13", "-S", "-c", "open('/data/runs', 'a').write('x')"]}
     app = {
         "image": "${IMAGE:-my-app}",
@@ -142,99 +181,37 @@ def test_all_hosts_keep_or_drop_a_version_together(lab: Lab) -> None:
     assert failed(responses) == []
 
 
-def test_no_request_reaches_a_container_that_took_over_an_address(lab: Lab) -> None:
-    """The balancer's daemon is stopped, so HAProxy keeps the old server and only the host can protect it."""
-    (web,) = add_hosts(lab, "web")
-    web.run("./rosterd-host init")
-    address = "docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'"
-    web.run("docker run -d --name shop --label rosterd.hosts=shop my-app")
-    until_served(lab, web, 1)
-    old, port = web.run(f"{address} shop"), tags_of(web, "shop@web")["port"]
-    web.run("docker exec rosterd-balancer supervisorctl -s unix:///run/node/supervisor.sock stop rosterd")
-
-    def require_no_way_to_the_successor() -> None:
-        assert web.run(f"{address} blog") == old
-        curl = f"curl -sf -m 2 --noproxy '*' http://{old.strip()}:8000/"
-        until(lambda: web.attempt(curl).returncode == 0, "the successor to listen", WITHIN_S, every_s=0.3)
-        assert not answers_to(web, web, port)
-        assert lab.stranger.get(web.address, timeout_s=2).status != 200
-
-    web.docker("kill", "rosterd-agent", "rosterd-registrar")
-    web.run("docker rm -f shop; docker run -d --name blog --restart always --label rosterd.hosts=blog other-app")
-    require_no_way_to_the_successor()
-    web.run("nft delete table bridge rosterd")
-    assert answers_to(web, web, port), "nothing but that table was in the way"
-
-    web.docker("start", "rosterd-agent", "rosterd-registrar")
-    until(lambda: "oifname" in web.run("./rosterd-host firewall"), "the port of the successor")
-    require_no_way_to_the_successor()
-
-    web.kill()
-    web.boot()
-    until_served(lab, web, 1, "blog")
-    require_no_way_to_the_successor()
-
-
-def test_host_is_restored_from_its_backup_and_upgraded(lab: Lab) -> None:
-    old, app, new = add_hosts(lab, "old", "app", "new")
-    back_up = documented_with("docs/setups/scripts.md", "./rosterd-host backup")
-    restore = documented_with("docs/setups/scripts.md", "./rosterd-host restore")
-    upgrade = documented_with("docs/setups/scripts.md", "./rosterd-host up")
-    rotate = documented_with("docs/reference/hosts.md", "docker exec rosterd-balancer rosterd keys rotate")
-    app.run(f"./rosterd-host join {old.run('./rosterd-host init')}")
-    app.run("cd shop; docker compose up -d")
-    until_served(lab, old, 1)
-    rosterd(old, "acme export-key --create")
-    old.run(rotate)
-    old.run(back_up)
-    account_key = rosterd(old, "acme export-key")
-    shutil.copy(old.home / "rosterd.tar.gz", new.home)
-    old.remove()
-
-    new.run(restore)
-    until_served(lab, new, 1)
-    assert rosterd(new, "acme export-key") == account_key
-
-    started = "docker inspect --format={{.State.StartedAt}} rosterd-agent rosterd-registrar shop-app-1"
-    before = app.run(started).split()
-    with lab.stranger.traffic(new.address) as responses:
-        app.run(upgrade)
-        assert app.run(started).split() == before
-        app.run("echo 'FROM rosterd-registrar\nLABEL newer=yes' | docker build --quiet --tag other-registrar -")
-        app.run(f"export ROSTERD_REGISTRAR_IMAGE=other-registrar; {upgrade}")
-        app.run(upgrade)
-    assert app.run("docker inspect --format={{.Config.Image}} rosterd-agent").strip() == "other-registrar"
-    assert [was == now for was, now in zip(before, app.run(started).split(), strict=True)] == [False, False, True]
-    assert failed(responses) == []
-
-    start_lasting_app(app, "my-app")
-    upgrade_balancer_under_traffic(lab, new)
-    cut_the_power_during_an_upgrade(lab, new)
+def restore_from_a_backup(lab: Lab, host: Host) -> None:
+    account_key = rosterd(host, "acme export-key --create")
+    host.run(documented_with("docs/setups/scripts.md", "./rosterd-host backup"))
+    host.run("docker rm --force $(docker ps --all --quiet); docker volume rm $(docker volume ls --quiet)")
+    host.run(documented_with("docs/setups/scripts.md", "./rosterd-host restore"))
+    until_served(lab, host, 1)
+    assert rosterd(host, "acme export-key") == account_key
 
 
 def derive_image(host: Host, image: str, name: str, line: str) -> None:
     host.run(f"echo 'FROM {image}\n{line}' | docker build --quiet --tag {name} -")
 
 
-def running_balancers(host: Host) -> list[str]:
-    return host.docker("ps", "--filter=name=rosterd-balancer", "--format={{.Names}} {{.Image}}").splitlines()
+def upgrade_only_what_has_changed(host: Host) -> None:
+    upgrade = documented_with("docs/setups/scripts.md", "./rosterd-host up")
+    derive_image(host, "rosterd-registrar", "newer", "LABEL newer=yes")
+    host.run(f"export ROSTERD_REGISTRAR_IMAGE=newer; {upgrade}")
+    before = host.docker("ps", "--quiet")
+    host.run(upgrade)
+    assert host.docker("ps", "--quiet") == before
+    assert host.docker("inspect", "--format={{.Config.Image}}", "rosterd-agent").strip() == "newer"
 
 
-def upgrade_balancer_under_traffic(lab: Lab, host: Host) -> None:
+def refuse_a_broken_balancer(lab: Lab, host: Host) -> None:
     derive_image(host, "rosterd-balancer", "broken", "ENV ROSTERD_PROXY__MAXCONN=plenty")
-    derive_image(host, "rosterd-balancer", "newer", "LABEL newer=yes")
-    derive_image(host, "rosterd-registrar", "rosterd-registrar", "LABEL newer=yes")
-    with (
-        lasting_connections(lab.stranger, host.address) as lasting,
-        lab.stranger.traffic(host.address, methods=("GET", "POST")) as responses,
-    ):
+    with lab.stranger.traffic(host.address, methods=("GET", "POST")) as responses:
         refused = host.attempt("ROSTERD_BALANCER_IMAGE=broken ./rosterd-host up")
         assert (refused.returncode, "proxy.maxconn" in refused.stderr) == (1, True), refused.stderr
-        assert "rosterd-balancer rosterd-balancer" in running_balancers(host)
         assert json.loads(rosterd(host, "status --json"))["ready"]
-        host.run("ROSTERD_BALANCER_IMAGE=newer ./rosterd-host up")
-    assert failed(lasting) == failed(responses) == []
-    until(lambda: running_balancers(host) == ["rosterd-balancer newer"], "the old one to end", WITHIN_S, every_s=0.3)
+    assert failed(responses) == []
+    until(lambda: running_balancers(host) == ["rosterd-balancer rosterd-balancer"], "the old one alone", every_s=0.3)
 
 
 def cut_the_power_during_an_upgrade(lab: Lab, host: Host) -> None:
@@ -244,7 +221,7 @@ def cut_the_power_during_an_upgrade(lab: Lab, host: Host) -> None:
     host.kill()
     host.boot()
     until_served(lab, host, 1)
-    assert running_balancers(host) == ["rosterd-balancer newer"]
+    assert running_balancers(host) == ["rosterd-balancer rosterd-balancer"]
     host.run("./rosterd-host up")
-    names = host.docker("ps", "--all", "--format={{.Names}}").split()
+    names = host.docker("ps", "--all", "--filter=name=^rosterd-", "--format={{.Names}}").split()
     assert sorted(names) == ["rosterd-agent", "rosterd-balancer", "rosterd-registrar"]

@@ -16,7 +16,7 @@ NAMES = [f"customer-{number}.shops.example.org" for number in range(20)]
 
 def test_renamed_service_keeps_its_names_and_a_refusal_is_in_the_status(lab: Lab, web: Host) -> None:
     def status() -> dict:
-        return json.loads(web.attempt("docker exec rosterd-balancer rosterd status --json").stdout)
+        return json.loads(web.attempt("rosterctl status --json").stdout)
 
     labels = [f"rosterd.hosts={','.join(NAMES)}"]
     wrong = {"image": "my-app", "labels": ["rosterd.hosts=wrong", "rosterd.port=http"]}

@@ -19,7 +19,7 @@ from testbed.containers.quick_start import failed
 from testbed.polling import until
 from tests.compat.releases import FIFTH
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
-from tests.e2e.readme import PYTHON, containers, rosterd, until_served, write_project
+from tests.e2e.readme import PYTHON, containers, until_served, write_project
 from tests.e2e.stops import assert_balancer_lost_nothing
 
 pytestmark = needs_lab
@@ -30,7 +30,7 @@ MIGRATE = {"image": "my-app", "command": [*PYTHON, "open('/data/runs', 'a').writ
 
 @pytest.fixture
 def settings(web: Host) -> Iterator[Path]:
-    file = web.home / "rosterd" / "rosterd.toml"
+    file = web.folder / "rosterctl" / "settings" / "rosterd.toml"
     yield file
     file.unlink(missing_ok=True)
 
@@ -40,16 +40,18 @@ def app(site: str, *labels: str) -> dict[str, object]:
 
 
 def test_sites_are_added_beside_the_first_app(lab: Lab, web: Host) -> None:
-    web.run("cd shop; docker compose up -d")
+    web.run("cd shop; rosterctl deploy")
     until_served(lab, web, 1)
+    assert "rosterd" not in web.run("iptables -S"), "one host needs no exception in Docker's filter"
+    assert "gets traffic" in web.run("rosterctl explain shop-app-1")
     with lab.stranger.traffic(web.address) as responses:
         write_project(web, "blog", {"app": app("blog"), "api": app("shop", "rosterd.paths=/api")})
-        web.run("cd blog; IMAGE=other-app docker compose up -d")
+        web.run("cd blog; IMAGE=other-app rosterctl deploy")
         for url in ("blog/", "shop/api/cart"):
             until_served(lab, web, 1, url, version="2")
     assert failed(responses) == []
     assert {response.body.split()[0] for response in responses} == {"1"}
-    assert re.search(r"shop-app\S* +healthy 1/1", rosterd(web, "status"))
+    assert re.search(r"shop-app\S* +healthy 1/1", web.run("cd shop; rosterctl status"))
     assert "blog-api" in web.run("curl -fsS --noproxy '*' http://localhost:9780/")
 
     def logged_requests() -> set[tuple[str, str, int]]:
@@ -80,16 +82,13 @@ def test_containers_come_and_go_and_the_balancer_loses_no_request(lab: Lab, web:
     assert_balancer_lost_nothing(responses, "wiki", lambda: web.docker("logs", "rosterd-balancer"))
 
 
-def test_deploy(lab: Lab, web: Host) -> None:
-    deploy_broken_and_good(lab, web, "news", "docker compose", "rosterd-deploy")
-
-
 def test_deploy_with_the_script_of_the_release(lab: Lab, web: Host) -> None:
     web.run(f"git -C {HOME} show {FIFTH}:compose/rosterd-deploy >released-deploy; chmod +x released-deploy")
     deploy_broken_and_good(lab, web, "forum", "docker compose", "released-deploy")
 
 
-def test_deploy_with_other_compose(lab: Lab, web: Host, other_compose: tuple[str, ...]) -> None:
+@pytest.mark.release
+def test_script_deploys_with_other_compose(lab: Lab, web: Host, other_compose: tuple[str, ...]) -> None:
     deploy_broken_and_good(lab, web, f"site{uuid4().hex[:6]}", shlex.join(other_compose), "rosterd-deploy")
 
 
@@ -120,8 +119,11 @@ def test_https_is_turned_on_and_outlasts_a_restart_with_broken_settings(
     write_project(web, "public", {"app": app(SITE)})
     web.run("cd public; docker compose up -d")
     with certificate_authority(lab, tmp_path) as acme:
-        shutil.copy(tmp_path / "ca.crt", settings.parent)
-        settings.write_text(acme)
+        folder = web.home / "public" / "rosterd"
+        folder.mkdir(exist_ok=True)
+        shutil.copy(tmp_path / "ca.crt", folder)
+        (folder / "rosterd.toml").write_text(acme)
+        web.run("cd public; rosterctl setup --yes")
         certificate = until_certified(lab, web)
 
     settings.write_text("[[declared]\n")

@@ -22,7 +22,7 @@ def edge(shared_lab: Lab) -> Host:
     host, stranger = add_host(shared_lab, "edge"), shared_lab.stranger
     interface = json.loads(stranger.run(f"ip -json route get {host.address}"))[0]["dev"]
     stranger.run(f"ip address add {CLIENT_V6}/64 dev {interface} nodad")
-    host.run(f"ip address add {EDGE_V6}/64 dev eth0 nodad; ./rosterd-host init; cd shop; docker compose up -d")
+    host.run(f"ip address add {EDGE_V6}/64 dev eth0 nodad; cd shop; rosterctl setup; rosterctl deploy")
     until_served(shared_lab, host, 1)
     return host
 
@@ -59,7 +59,7 @@ def test_join_names_a_balancer_that_comes_through_a_vpn(lab: Lab, edge: Host) ->
     far.restart_engine()
     far.run(f"ip route add {EDGE_IN_VPN} via {edge.address}")
     edge.run(f"ip address add {EDGE_IN_VPN} dev eth0; ip route add {far.address} dev eth0 src {EDGE_IN_VPN}")
-    join = f"TMPDIR=$PWD ./rosterd-host join {edge.run('./rosterd-host token')}"
+    join = f"TMPDIR=$PWD rosterctl join {edge.run('rosterctl token')}"
 
     refused = far.attempt(join)
     assert (refused.returncode, f"--address {EDGE_IN_VPN}" in refused.stderr) == (1, True), refused.stderr
@@ -71,8 +71,8 @@ def test_join_names_a_balancer_that_comes_through_a_vpn(lab: Lab, edge: Host) ->
     assert log_options(far, "agent") == {"max-size": "3m"}
 
     far.run("{ echo flush ruleset; nft list ruleset; } >saved.nft; nft -f saved.nft")
-    assert "DOCKER-USER" in far.run("./rosterd-host firewall"), "iptables cannot read the rule now, but it is there"
-    far.run("./rosterd-host leave")
+    assert "DOCKER-USER" in far.run("rosterctl firewall"), "iptables cannot read the rule now, but it is there"
+    far.run("rosterctl leave")
     assert "ct mark" not in far.run("nft list ruleset")
 
 
@@ -96,6 +96,6 @@ def test_reloaded_firewall_is_repaired_or_reported(lab: Lab, edge: Host) -> None
     edge.run("iptables -X DOCKER; iptables -P FORWARD DROP")
     until_status(edge, "own rules")
     edge.restart_engine()
-    edge.run("./rosterd-host up")
+    edge.run("rosterctl up")
     until_served(lab, edge, 1)
     until_status(edge, None)

@@ -46,9 +46,8 @@ def team(shared_lab):
     """web1 has the large images already, which saves time. web2 has none, and its sshd forwards nothing."""
     images = base_images()
     laptop = Laptop(shared_lab, images)
-    web1 = shared_lab.add("web1", {f"other-{name}": image for name, image in images.items()})
+    web1 = laptop.add_host("web1", images)
     web2 = shared_lab.add("web2", containerd_store=True)
-    laptop.open_ssh(web1)
     laptop.open_ssh(web2, forwards=False)
     connect_by_wireguard(web1, web2, documented("docs/guide/hosts.md", "ini")[0])
     shop = laptop.check_out("shop", "shop")

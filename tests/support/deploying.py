@@ -1,6 +1,6 @@
 """Deploys without Docker: web nodes stand in for containers, and `Run` for the loop of the script `rosterd-deploy`.
 
-The balancers, `rosterd deploy-step` and the traffic are real. tests/e2e/test_deploy.py has the script itself.
+The balancers, `rosterd deploy-step` and the traffic are real. tests/e2e/test_hosts.py has the script itself.
 """
 
 from __future__ import annotations

@@ -121,7 +121,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "./rosterd-host up",
         "./rosterd-host restore <rosterd.tar.gz",
         "(umask 077 && ./rosterd-host backup >rosterd.tar.gz)",
-        "docker exec rosterd-balancer rosterd keys rotate --keyring /run/node/keyring",
     ),
     "needs a Docker host with the reader's sites and files": (
         "curl -H 'Host: blog.example.org' http://web1/",
@@ -147,8 +146,13 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl rollback",
         "rosterctl passwd rosterd/users ada",
     ),
-    "needs the reader's project and its Docker hosts": (
+    "needs Docker hosts with sshd; tests/e2e/test_upgrade.py does the same": (
         "(umask 077 && rosterctl backup >~/rosterd.tar.gz)",
+        "rosterctl keys rotate --keyring /run/node/keyring",
+        "rosterctl restore --on ssh://web1 <~/rosterd.tar.gz",
+        "docker exec rosterd-balancer rosterd keys rotate --keyring /run/node/keyring",
+    ),
+    "needs the reader's project and its Docker hosts": (
         "curl -H 'Host: example.org' http://web1/",
         "rosterctl balancers",
         "rosterctl deploy -f compose.yaml --env-file production.env",
@@ -156,10 +160,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl drain --wait 60 @web2",
         "rosterctl firewall --on ssh://web1",
         "rosterctl history",
-        "rosterctl keys rotate --keyring /run/node/keyring",
         "rosterctl leave --on ssh://web2",
         "rosterctl ready @web2",
-        "rosterctl restore --on ssh://web1 <~/rosterd.tar.gz",
         "(umask 077 && docker -H ssh://web1 compose -p shop exec -T db pg_dump -U postgres >~/shop.sql)",
         "rosterctl deploy db",
         "docker -H ssh://web1 compose -p shop exec -T db psql -U postgres <~/shop.sql",

@@ -1,0 +1,29 @@
+"""The images and the rosterctl of a release, from the git history."""
+
+from __future__ import annotations
+
+import shutil
+
+from compose.containers.images import WHEELS
+from testbed.containers.programs import one_worker_at_a_time
+from tests.compat.releases import Release
+
+BUILD = """
+from compose.containers import images
+images.IMAGES = {"balancer": "released-balancer", "registrar": "released-registrar"}
+images.make_images(images.Engine.find("rosterd-images"), print, list(images.IMAGES))
+"""
+
+
+def images_of(release: Release) -> dict[str, str]:
+    """Build with the release's own Dockerfile, for `Lab.add`. Today's images have filled the cache with most steps."""
+    with one_worker_at_a_time():
+        shutil.copytree(WHEELS, release.tree / "compose" / "wheels", dirs_exist_ok=True)
+        release.python("-c", BUILD)
+    return {name: name for name in ("released-balancer", "released-registrar")}
+
+
+def rosterctl_of(release: Release) -> str:
+    """Return the command for a `Checkout`. Its `setup` installs the release's images."""
+    images = "ROSTERD_BALANCER_IMAGE=released-balancer ROSTERD_REGISTRAR_IMAGE=released-registrar"
+    return f"PYTHONPATH={release.environ['PYTHONPATH']} {images} rosterctl"
