@@ -180,4 +180,5 @@ class History:
 
 
 def newest(copies: Iterable[History]) -> History:
-    return max(copies, key=lambda each: each.serial)
+    """Two hosts that were down in turn may have the same serial. A release that has ended is not opened again."""
+    return max(copies, key=lambda copy: (copy.serial, copy.unfinished is None))

@@ -72,8 +72,8 @@ class Settlement:
                         self._bring_up(wanted, goal, states)
                     states = self._survey()
             look = self._await_goal(goal, states)
-            self._retire(goal, look)
-            if not self._unknown:
+            if not self._unknown:  # the guard of a host that is lost may have started the old version again
+                self._retire(goal, look)
                 return self._conclude(goal, look, failures)
         except FAILURES as error:
             self._unknown.append(cause_of(error))

@@ -3,7 +3,8 @@
 1. Exit code 0 means that the release runs, and gets all requests.
 2. "Undone" means that the earlier release does.
 3. A good command that nothing disturbs reaches its goal, also if it repeats an interrupted one.
-4. Data keeps its place and has one writer. A database is never downgraded, and no rollback runs a migration.
+4. Data keeps its place and has one writer. A kept database is never downgraded, and no rollback runs a migration.
+5. A site is served again once its hosts are back, before anyone runs a command.
 """
 
 from __future__ import annotations
@@ -196,7 +197,10 @@ class Sequence:
         assert not self._harm, self._harm[0]
         if world.reachable != reachable:  # it may have been lost after the last look
             self._after_loss()
+            if before and before.get("web") and world.reachable == reachable and "# prune" not in command.output:
+                assert world.served(), "the site stays down"
         elif command.exit_code == 0:
+            self._database = max([self._database, *world.running("db")])
             self._standing = goal or self._versions_in(world.history().current)
             self._check_runs(self._standing, "exit code 0", is_whole=bool(goal))
         elif command.exit_code == 1 and "is undone" in command.last_line:
@@ -267,10 +271,8 @@ class Sequence:
         name = container.service
         if name == "migrate" and self._is_rolling_back:
             self._harm.append("a rollback runs a migration")
-        if name == "db":
-            if container.version < self._database:
-                self._harm.append(f"{container.version} runs on the data of {self._database}")
-            self._database = container.version
+        if name == "db" and container.version < self._database:
+            self._harm.append(f"{container.version} runs on the data of {self._database}")
         for source, _ in container.mounts.values():
             place = source, machine.docker.path_of(source)
             if self._places.setdefault(name, place) != place:

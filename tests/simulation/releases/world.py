@@ -73,15 +73,17 @@ class Command(Process):
 
 @dataclass
 class Accident:
-    """It happens before a call to a host: the first after this text is printed, or the step with this number."""
+    """It happens before a call to a host: once a text is printed, at a numbered step, or once a condition holds."""
 
-    at: str | int
+    at: str | int | Callable[[], bool]
     happen: Callable[[], object]
     has_happened: bool = False
 
     def is_due(self, command):
         if self.has_happened:
             return False
+        if callable(self.at):
+            return self.at()
         return self.at in command.output if isinstance(self.at, str) else command.steps >= self.at
 
 

@@ -177,6 +177,18 @@ def test_a_host_that_returns_with_the_current_version_is_not_forgotten(world):
     assert world.running("web") == ["app2"]
 
 
+def test_the_version_that_a_guard_brings_back_after_a_power_cut_is_not_retired(empty):
+    world = empty
+    world.services["web"]["volumes"] = [UPLOADS]
+    ends(world.deploy(), 0)
+    world.build()
+    power_cut = Accident(lambda: world.history().releases[-1].outcome is Outcome.FINISHING, world.web1.power_off)
+    ends(world.deploy(accidents=[power_cut]), 1, "unfinished")
+    world.web1.come_back()
+    world.wait(20)
+    assert world.served() == {"app1"}
+
+
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_a_sequence_of_accidents_breaks_no_law(seed):
     if broken := violation(seed):
