@@ -73,7 +73,7 @@ class Copier:
         return (last_words or f"copying has ended with code {exit_code}") if exit_code else ""
 
     def _require_unused(self, sources: Sequence[str], *, allows_readers: bool) -> None:
-        for container in self._api.containers():
+        for container in self._api.containers(all=False):
             for mount in container["Mounts"] or ():
                 source = Path(mount.get("Name") or mount["Source"])
                 if any(map(source.is_relative_to, sources)) and (mount["RW"] or not allows_readers):

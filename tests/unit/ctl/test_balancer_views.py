@@ -3,7 +3,7 @@
 import pytest
 
 from rosterd.members.hosts import HostList, with_containers
-from rosterd_ctl.remote.balancer_views import View, serving_in
+from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
 from testbed.members import record
 from tests.support.answers import members_answer, status_answer
 from tests.support.explained import report
@@ -80,3 +80,11 @@ def test_each_balancer_counts_unless_it_is_skipped():
 
     found = serving_in(views, {"web3": "down"}, "shop", ("web2-f00", "web3"))
     assert (found.balancers, found.silent, found.server(ID).problem) == ({"web1"}, {}, "")
+
+
+def test_every_balancer_has_to_vouch_for_a_hold():
+    held = view(deploys=[{"name": "shop/app", "unvisited": True}])
+    assert not doubt_of_hold({"web1": held, "web2": held}, "shop/app")
+    assert "web2" in doubt_of_hold({"web1": held}, "shop/app")
+    for deploys in ([], [{"name": "shop/app"}], [{"name": "shop/app", "unvisited": False}]):
+        assert "web2" in doubt_of_hold({"web1": held, "web2": view(deploys=deploys)}, "shop/app")

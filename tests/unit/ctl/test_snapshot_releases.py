@@ -1,0 +1,141 @@
+"""Releases with a snapshot on a simulated host. Each version of the site writes its name into the data at its start."""
+
+import json
+import socket
+import subprocess
+from contextlib import closing
+
+import pytest
+
+from rosterd_ctl.remote.running import folder_of, lock_of
+from rosterd_node.registrar import copier, guard
+from rosterd_node.registrar.snapshots import FOLDER, RESTORING
+from tests.simulation.releases.balancer import Balancer
+from tests.simulation.releases.docker import Behaviour, Docker
+from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World
+
+LABELS = {"rosterd.hosts": "shop.example.org"}
+SNAPSHOTS = f"{folder_of(PROJECT)}/{FOLDER}"
+
+
+class CopyingDocker(Docker):
+    """Runs the copier in this process."""
+
+    def containers(self, *, filters=None, **options):
+        return [] if "name" in (filters or {}) else super().containers(filters=filters, **options)
+
+    def create_container(self, image, host_config, entrypoint=(), **_options):
+        self.entrypoint = entrypoint
+        return super().create_container(image, host_config)
+
+    def wait(self, _container, **_options):
+        order = json.loads(self.entrypoint[-1])
+        live = {source: self.path_of(source) for source in order["sources"]}
+        for folder in live.values():
+            folder.mkdir(parents=True, exist_ok=True)
+        try:
+            copier.carry_out(order, self.path_of(SNAPSHOTS), live)
+        except OSError:
+            return {"StatusCode": 1}
+        return {"StatusCode": 0}
+
+
+class VouchingBalancer(Balancer):
+    vouches = True
+
+    def status(self):
+        return super().status() | {"deploys": [{"name": f"{PROJECT}/web", "unvisited": self.vouches}]}
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    def run(command, **options):
+        if command[0] == "cp" and world.is_disk_full():
+            return subprocess.CompletedProcess(command, 1, "", "No space left on device")
+        return subprocess.CompletedProcess(command, 0) if command[0] == "sync" else real_run(command, **options)
+
+    def on_start(container):
+        assert not (container.service and is_restoring(world))
+        if container.service == "web":
+            (world.web1.docker.path_of("shop_uploads") / container.version).touch()
+
+    real_run = subprocess.run
+    monkeypatch.setattr(subprocess, "run", run)
+    monkeypatch.setattr(socket, "gethostname", lambda: lock_of(PROJECT))
+    monkeypatch.setattr("tests.simulation.releases.connection.Docker", CopyingDocker)
+    monkeypatch.setattr("tests.simulation.releases.world.Balancer", VouchingBalancer)
+    with closing(World(tmp_path)) as world:
+        world.hosts, world.is_disk_full, world.web1.docker.on_start = ["web1"], lambda: False, on_start
+        world.services = {
+            "web": {"image": "app", "labels": LABELS, "volumes": [UPLOADS], "x-rosterd": {"snapshot": True}},
+            "reader": {"image": "db", "volumes": [UPLOADS | {"read_only": True}]},
+        }
+        assert world.deploy().exit_code == 0, world.command.output
+        world.build(web=Behaviour.FAILS_CHECKS)
+        yield world
+
+
+def is_restoring(world):
+    return world.web1.docker.path_of(f"{SNAPSHOTS}/{RESTORING}").exists()
+
+
+def assert_old_runs_on(world, *data):
+    assert (world.running("web"), world.running("reader")) == (["app1"], ["db1"]), world.command.output
+    assert {path.name for path in world.web1.docker.path_of("shop_uploads").iterdir()} == set(data)
+
+
+def test_a_release_that_fails_unvisited_is_undone_with_its_data(world):
+    assert world.deploy().exit_code == 1
+    assert_old_runs_on(world, "app1")
+
+
+def test_the_data_stays_unless_the_balancer_vouches(world):
+    world.balancer.vouches = False
+    assert "restore-snapshot 2" in world.deploy().output
+    assert_old_runs_on(world, "app1", "app2")
+
+
+def test_the_data_stays_if_a_service_may_have_called_the_site(world):
+    world.services["reader"]["environment"] = {"API": "http://web/"}
+    assert "restore-snapshot 2" in world.deploy().output
+    assert_old_runs_on(world, "app1", "app2")
+
+
+def test_neither_guard_nor_recovery_restores(world):
+    world.deploy(accidents=[Accident("waiting up to", world.kill)])
+    world.wait(60)
+    assert world.roll_back().exit_code == 0
+    assert_old_runs_on(world, "app1", "app2")
+
+
+def test_no_new_version_starts_without_its_snapshot(world):
+    world.build()
+    world.is_disk_full = lambda: True
+    assert world.deploy().exit_code == 1
+    assert_old_runs_on(world, "app1")
+
+
+def test_a_guard_starts_nothing_until_the_data_is_whole(world, tmp_path):
+    docker, swaps = world.web1.docker, tmp_path / "swaps.json"
+    (web,), (reader,) = docker.running("web"), docker.running("reader")
+    docker.add(lock_of(PROJECT), web.image["Id"])
+    docker.stop(web.id)
+    old = {container.id: {"policy": {"Name": "no"}, "since": ""} for container in (web, reader)}
+    swaps.write_text(json.dumps([{"old": old, "new": []}]))
+    docker.path_of(f"{SNAPSHOTS}/{RESTORING}").write_text("1")
+    (docker.path_of("shop_uploads") / "half").touch()
+
+    def boot():
+        guard.keep_watch(docker, docker.path_of(folder_of(PROJECT)), swaps, (), None)
+
+    with pytest.raises(copier.HalfRestored, match=reader.name):
+        boot()
+    docker.stop(reader.id)
+    world.is_disk_full = lambda: True
+    with pytest.raises(copier.HalfRestored):
+        boot()
+    assert not world.running("web")
+    world.is_disk_full = lambda: False
+    world.scheduler.spawn(boot, world.web1.system)
+    world.wait(5)
+    assert_old_runs_on(world, "app1")
