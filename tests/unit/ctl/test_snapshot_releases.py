@@ -104,7 +104,7 @@ def test_the_data_stays_if_a_service_may_have_called_the_site(world):
 def test_neither_guard_nor_recovery_restores(world):
     world.deploy(accidents=[Accident("waiting up to", world.kill)])
     world.wait(60)
-    assert world.roll_back().exit_code == 0
+    assert "rosterctl snapshots" in world.roll_back().output
     assert_old_runs_on(world, "app1", "app2")
 
 
