@@ -45,6 +45,7 @@ nav:
       - Labels: docs/reference/labels.md
       - Settings: docs/reference/settings.md
       - Deploys: docs/reference/deploys.md
+      - Projects: docs/reference/projects.md
       - Routing: docs/reference/routing.md
       - Traffic: docs/reference/traffic.md
       - Certificates: docs/reference/certificates.md

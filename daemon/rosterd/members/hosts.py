@@ -35,8 +35,7 @@ REMOVED: Final = "registrar.removed"
 DELETED: Final = "registrar.deleted"
 
 WHY_RETIRED: Final = (
-    "it is retired, since a deploy has replaced or undone it: `rosterctl deploy` in its project stops it, "
-    "if x-rosterd.hosts names its host"
+    "it is retired, since a deploy has replaced or undone it: `rosterctl deploy` in its project removes it"
 )
 
 _HOST: Final = listing.HOST.encode()

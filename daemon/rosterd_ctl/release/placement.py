@@ -123,7 +123,8 @@ def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]
     if left := sorted(names - {host.name for host in allowed}):
         raise Refused(
             f"{service.name} has its data on {left[0]}, and would lose it: keep that host in x-rosterd.hosts. To move "
-            "the service, remove its container, copy its data, and name the new host in its own x-rosterd.hosts"
+            "the service, remove its container, copy its data, and name the new host in its own x-rosterd.hosts. "
+            f"If {left[0]} is lost, wait for it, or name the new host there and load the data from a backup"
         )
 
 
