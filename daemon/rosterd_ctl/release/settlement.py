@@ -26,7 +26,7 @@ from rosterd_ctl.release.ledger import Replica
 from rosterd_ctl.release.migration import running_migrations
 from rosterd_ctl.release.placement import as_placed
 from rosterd_ctl.release.supplies import Supplies
-from rosterd_ctl.release.survey import state_of
+from rosterd_ctl.release.survey import refreshed, state_of
 from rosterd_ctl.release.switch import Run
 from rosterd_ctl.remote.balancer import retire, serving
 from rosterd_ctl.remote.engine import FAILURES, cause_of
@@ -83,12 +83,18 @@ class Settlement:
     def _hosts(self) -> list[Host]:
         return [lock.host for lock in self._locks.values()]
 
-    def _survey(self) -> list[HostState]:
-        """Go on without a host that is out of reach, or whose lock is lost."""
+    def _survey(self, earlier: Sequence[HostState] = ()) -> list[HostState]:
+        """Go on without a host that is out of reach, or whose lock is lost.
+
+        Of an `earlier` state, only the containers are read again.
+        """
+        known = {state.name: state for state in earlier}
 
         def read(lock: Lock) -> HostState | None:
             try:
                 lock.tell()
+                if state := known.get(lock.host.name):
+                    return refreshed(state, lock.host, self._run.project, self._journal.ledger)
                 return state_of(lock.host, self._run.project, self._journal.ledger)
             except FAILURES as error:
                 self._unknown.append(cause_of(error))
@@ -155,19 +161,18 @@ class Settlement:
         began_at, told = time.monotonic(), set[str]()
         while True:
             look = Look(states, serving(self._hosts, self._run.project, self._run.judging.skipped))
-            curable = [wanted for wanted in goal if wanted.name not in self._errors]
-            if not self._remove_leftovers(curable, look):
-                faults = look.faults([wanted for wanted in curable if not self._is_excused(wanted)])
-                awaited = {
-                    fault.service for fault in faults if time.monotonic() < began_at + self._patience_s(fault, states)
-                }
-                if not awaited:
-                    return look
-                if awaited - told:
-                    say(f"checking that {', '.join(sorted(awaited - told))} comes up")
-                    told |= awaited
-                time.sleep(POLL_S)
-            states = self._survey()
+            if self._remove_leftovers([wanted for wanted in goal if wanted.name not in self._errors], look):
+                look = replace(look, hosts=self._survey(states))
+            curable = [wanted for wanted in goal if wanted.name not in self._errors and not self._is_excused(wanted)]
+            waited_s = time.monotonic() - began_at
+            awaited = {fault.service for fault in look.faults(curable) if waited_s < self._patience_s(fault, states)}
+            if not awaited:
+                return look
+            if awaited - told:
+                say(f"waiting for {', '.join(sorted(awaited - told))} to come up")
+                told |= awaited
+            time.sleep(POLL_S)
+            states = self._survey(look.hosts)
 
     def _patience_s(self, fault: Fault, states: Sequence[HostState]) -> float:
         if not fault.is_starting:
@@ -201,7 +206,7 @@ class Settlement:
         journal.ledger = ledger.with_retired(replica for replica in absent if by_name[replica.service].retires(replica))
         if ids := [replica.id for replica in journal.ledger.retired]:
             journal.save()
-            if not any(in_parallel(lambda host: retire(host, ids), self._hosts)):
+            if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
                 say("warning: a host that returns may serve a replaced version, until `rosterctl setup` and a release")
 
     # --- the outcome -----------------------------------------------------------------------------------------------
@@ -210,9 +215,9 @@ class Settlement:
         release, history = self._release, self._journal.history
         given_up = [wanted.name for wanted in goal if wanted.is_given_up]
         judged = [wanted for wanted in goal if not self._is_excused(wanted)]
-        problems = [self._described(fault) for fault in look.faults(judged)]
-        problems += (f"{name} has not got this release: run `rosterctl logs {name}`" for name in given_up)
-        problems = [*failures, *problems]
+        faults = {name: Fault(name, "has not got this release", f"rosterctl logs {name}") for name in given_up}
+        faults.update((fault.service, fault) for fault in look.faults(judged))
+        problems = [*failures, *map(self._described, faults.values())]
         outcome = Outcome.KEPT if self._has_passed else Outcome.UNDONE
         if problems:
             outcome = Outcome.PARTIAL
@@ -251,3 +256,12 @@ class Settlement:
             tag = service.image.tag_in(self._run.project)
             if service.kind is not Kind.DATA and service.image.is_built and engine.image(tag):
                 engine.tag(tag, service.image.name)
+
+
+def _has_retired(host: Host, ids: Sequence[str]) -> bool:
+    """One host is enough, since the balancers read the lists of all."""
+    try:
+        return retire(host, ids)
+    except FAILURES as error:
+        say(f"warning: {cause_of(error)}")
+        return False

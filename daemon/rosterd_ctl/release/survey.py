@@ -45,6 +45,15 @@ def state_of(host: Host, project: str, ledger: Ledger) -> HostState:
     return _with_ledger(host, state, ledger)
 
 
+def refreshed(state: HostState, host: Host, project: str, ledger: Ledger) -> HostState:
+    return replace(state, containers=_unretired(host.containers(project), ledger), now=host.engine.now())
+
+
+def _unretired(containers: Sequence[Container], ledger: Ledger) -> tuple[Container, ...]:
+    retired = {replica.id for replica in ledger.retired}
+    return tuple(container for container in containers if container.short_id not in retired)
+
+
 def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
     with contextlib.suppress(APIError):  # a prune takes the container through which the files are read
         return _read_once(host, project)
@@ -86,13 +95,12 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
 
 def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
     """Leave out the retired containers, and add where the data should be."""
-    retired = {replica.id for replica in ledger.retired}
     recorded = ledger.data.get(host.name, {})
     sources = {source for data in recorded.values() for source in data.sources.values()}
     paths = {source for source in sources if source.startswith("/")}
     return replace(
         state,
-        containers=tuple(container for container in state.containers if container.short_id not in retired),
+        containers=_unretired(state.containers, ledger),
         data={service: data.sources for service, data in recorded.items()},
         data_images={service: data.image for service, data in recorded.items() if data.image},
         missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
