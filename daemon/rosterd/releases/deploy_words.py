@@ -71,7 +71,7 @@ def paused(seconds: float, held: Sequence[int | None], waiting: int, verdict: Ve
     """`held` has the number of each balancer, or None if it has not counted."""
     number = sum(filter(None, held))
     if not held or None in held:
-        yield f"paused for {seconds:.1f} s; not every balancer has counted the requests of that time"
+        yield f"paused for {seconds:.1f} s; the counts may lack held requests, as after a reload of HAProxy"
     else:
         rest = f"; still open: {waiting}" if waiting else ""
         yield f"paused for {seconds:.1f} s, and held {number} request{'' if number == 1 else 's'}{rest}"

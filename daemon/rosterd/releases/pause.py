@@ -37,6 +37,8 @@ class Cost:
 
     held: int = 0
     waiting: int = 0
+    is_complete: bool = True
+    """A reload leaves the held requests to a worker that is no longer read."""
     _got: Counter[Outcome] = field(default_factory=Counter)
     _own_errors: int = 0
     _last: Mapping[ServerKey, Counters] | None = None
@@ -55,6 +57,8 @@ class Cost:
 
     def note_counters(self, counters: Mapping[ServerKey, Counters], *, is_same_worker: bool) -> None:
         """`counters` has the servers of the site, its wait servers and its backends."""
+        if self.waiting and not is_same_worker:
+            self.is_complete = False
         last = self._last if is_same_worker and self._last is not None else counters
         self._last, self.waiting = counters, 0
         for (service, name), now in counters.items():

@@ -32,6 +32,7 @@ from rosterd_ctl.remote.balancer import retire, serving
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_node.registrar.swap import remove
 
@@ -158,8 +159,9 @@ class Settlement:
 
     def _await_goal(self, goal: Sequence[Wanted], states: Sequence[HostState]) -> Look:
         """Remove the losing containers as soon as they can go. Return once all is well, or waiting is of no use."""
-        began_at, told = time.monotonic(), set[str]()
+        began_at, told, probes = time.monotonic(), set[str](), Probes()
         while True:
+            self._probe_sites(goal, states, probes)
             look = Look(states, serving(self._hosts, self._run.project, self._run.judging.skipped))
             if self._remove_leftovers([wanted for wanted in goal if wanted.name not in self._errors], look):
                 look = replace(look, hosts=self._survey(states))
@@ -173,6 +175,14 @@ class Settlement:
                 told |= awaited
             time.sleep(POLL_S)
             states = self._survey(look.hosts)
+
+    def _probe_sites(self, goal: Sequence[Wanted], states: Sequence[HostState], probes: Probes) -> None:
+        """A site that was started here is down until its HEALTHCHECK has passed."""
+        for site in (wanted for wanted in goal if wanted.kind is Kind.SITE):
+            for state in states:
+                with contextlib.suppress(*FAILURES):  # the next survey finds a host that is lost
+                    for container in site.running_on(state):
+                        probes.checked(self._locks[state.name].host.engine, container)
 
     def _patience_s(self, fault: Fault, states: Sequence[HostState]) -> float:
         if not fault.is_starting:

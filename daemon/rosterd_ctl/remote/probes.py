@@ -24,7 +24,7 @@ class _Probe:
 
 
 class Probes:
-    """With `lists_early`, the balancers learn of a container before it has passed, so they must hold its requests."""
+    """The balancers learn of a container once it has passed. With `lists_early` they do at once, and must hold it."""
 
     def __init__(self, *, lists_early: bool = False) -> None:
         self._lists_early = lists_early
@@ -46,6 +46,8 @@ class Probes:
             exit_code = api.exec_inspect(probe.process)["ExitCode"]
             age_s = time.monotonic() - probe.began_at
             probe.has_passed = exit_code == 0 and age_s <= container.healthcheck.timeout_s
+            if probe.has_passed:
+                api.exec_create(container.id, [LIST_NOW])
             # An exec cannot be killed, so one that hangs gets no successor.
             if probe.has_passed or exit_code is None or age_s < INTERVAL_S:
                 return probe.has_passed

@@ -3,7 +3,7 @@
 - A port of the host belongs to one container, also while that is stopped, until the container is removed.
 - Ports are given out in rotation, so a balancer with an outdated list finds a closed port and not another container.
 - A container is listed from the first pass of its HEALTHCHECK until it gets its stop signal. Its ports stay open until
-  its network is gone. A deploy that holds its requests can have it listed earlier.
+  its network is gone. A deploy that runs the HEALTHCHECK itself can have it listed earlier.
 - A drain lasts as long as the container runs. So does the name of its run, although Docker can rename the container.
 """
 

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 STARTING, HEALTHY = "starting", "healthy"
 
 LIST_NOW = "rosterd-list-now"
-"""An exec of this name, created but never started, has a host list a container before its HEALTHCHECK has passed.
+"""An exec of this name, created but never started, has a host list a container before Docker calls it healthy.
 
-`rosterctl` asks so while the balancers hold the site's requests, and runs the HEALTHCHECK itself. A label would apply
-to every later start too.
+`rosterctl` runs the HEALTHCHECK itself, and asks once that has passed, or while the site's requests are held. A label
+would apply to every later start too.
 """
 
 _COMPOSE = "com.docker.compose."

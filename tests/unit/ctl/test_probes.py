@@ -10,6 +10,7 @@ import pytest
 from rosterd_ctl.release.switch import Judging, Run
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, healthcheck_in
+from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
 
 SECOND = 10**9
@@ -42,6 +43,7 @@ class Api:
 def test_only_a_probe_that_passes_in_time_counts_and_only_for_that_start(exit_code, timeout, health):
     probes, engine, container = Probes(), SimpleNamespace(api=Api(exit_code)), starting(Timeout=timeout)
     assert [probes.checked(engine, container).health for _ in range(2)] == ["starting", health]
+    assert any(LIST_NOW in event["Action"] for event in engine.api.events) is (health == "healthy")
     assert engine.api.started[0] == ["/bin/sh", "-c", "probe"]
     assert probes.checked(engine, replace(container, started_at=1)).health == "starting"
 

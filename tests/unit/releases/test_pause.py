@@ -112,3 +112,11 @@ def test_each_error_counts_once_whoever_has_made_it():
     rows = {BACKEND: Counters(status_5xx=14), WAIT_SERVER: Counters(2, status_5xx=2), "new": Counters(1, status_5xx=1)}
     cost.note_counters({("shop", name): row for name, row in rows.items()}, is_same_worker=True)
     assert (cost.held, cost.got) == (2, {"failed": 3})
+
+
+@pytest.mark.parametrize("waiting", [0, 1])
+def test_counts_are_incomplete_after_a_reload_with_held_requests(waiting):
+    cost = Cost()
+    cost.note_counters({("shop", WAIT_SERVER): Counters(active=waiting)}, is_same_worker=True)
+    cost.note_counters({}, is_same_worker=False)
+    assert cost.is_complete is not bool(waiting)

@@ -366,7 +366,7 @@ class DeployWatch:
             slow_start_s=max((each.slow_start_s for each in self._settings.values()), default=0.0),
             no_fallback=next(filter(None, self._no_fallback.values()), "") if self.switch.falls_back else "",
             verdict=replace(self.verdict, got=cost.got) if cost else self.verdict,
-            held=cost.held if cost else None,
+            held=cost.held if cost and cost.is_complete else None,
             waiting=cost.waiting if cost else 0,
         )
 
