@@ -38,7 +38,9 @@ def proxies_of(project: Project, service: Service) -> list[str]:
         if name == service.name or other.kind is Kind.MIGRATION:
             continue
         may_name_it = service.kind is Kind.SITE and _is_nginx(other) and other.connects_to(service.name)
-        if name in sites or service.name in other.upstreams or may_name_it:
+        is_same_program = other.image.fingerprint == service.image.fingerprint and not _is_nginx(other)
+        is_in_front = name in sites and not is_same_program
+        if is_in_front or service.name in other.upstreams or may_name_it:
             proxies.append(name)
     return proxies
 
@@ -92,6 +94,10 @@ def _needs_site(project: Project, service: Service) -> bool:
     return False
 
 
+def is_named_as_job(service: Service) -> bool:
+    return bool(_OF_JOBS.search(service.name))
+
+
 def _works_in_background(service: Service) -> bool:
     return bool(_IN_BACKGROUND.search(service.name))
 
@@ -112,7 +118,7 @@ def _sites_before(project: Project, service: Service) -> dict[str, str]:
 def _why_behind(site: Service, service: Service) -> str:
     if service.name in site.upstreams:
         return f"the configuration of {site.name} passes requests to it"
-    if _works_in_background(service) or _OF_JOBS.search(service.name):
+    if _works_in_background(service) or is_named_as_job(service) or site.order == "start-first":
         return ""
     has_same_image = site.image.fingerprint == service.image.fingerprint
     if not site.uses(service.name):

@@ -65,11 +65,15 @@ class Wanted:
         return [container for container in self.right_on(host) if container.is_running]
 
     def lacking_on(self, host: HostState) -> int:
-        count = len(self.running_on(host))
-        may_be_job = self.kind is not Kind.SITE and self.version is Version.NEW and not self.before
-        if may_be_job:
-            count += sum(container.has_completed for container in self.right_on(host))
+        count = sum(container.is_running or self._is_done(container) for container in self.right_on(host))
         return max(0, self.replicas.get(host.name, 0) - count)
+
+    def _is_done(self, container: Container) -> bool:
+        """Return whether it is a job that has ended by itself. Starting it would do its work twice."""
+        if self.kind is Kind.SITE or not container.has_completed:
+            return False
+        is_lasting = container.restart_policy.get("Name") in ("always", "unless-stopped")
+        return not self.before or (self.version is Version.ANY and not is_lasting)
 
     def spares_on(self, host: HostState) -> list[Container]:
         """Return the stopped containers to start. One that was stopped before the release may be of any age."""

@@ -113,6 +113,11 @@ class History:
         return self._last_effective is not None and self._last_effective.outcome is Outcome.PARTIAL
 
     @property
+    def has_failed_undo(self) -> bool:
+        last = self._last_effective
+        return last is not None and not last.stands and not last.rollback_to
+
+    @property
     def _last_effective(self) -> Release | None:
         """The last release that has left a change behind."""
         effective = (Outcome.KEPT, Outcome.PARTIAL)
@@ -168,7 +173,7 @@ class History:
         last = self._last_effective
         if last and last.rollback_to and last.outcome is Outcome.PARTIAL:
             return self.target_of(last.number, last.rollback_to)
-        running = last.project.version if last and last.project else None
+        running = self.current.version if self.current else None
         for release in reversed(self.standing):
             if release.project and release.project.version != running:
                 return release.number

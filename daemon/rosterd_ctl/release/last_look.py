@@ -24,6 +24,8 @@ class Fault:
     command: str
     is_starting: bool = False
     """The service may only need more time."""
+    is_only_unhealthy: bool = False
+    """It runs, and may just have a HEALTHCHECK that cannot pass."""
 
     def __str__(self) -> str:
         return f"{self.service} {self.text}: run `{self.command}`"
@@ -85,6 +87,8 @@ class Look:
     def _unserved(self, site: Wanted) -> Iterator[Fault]:
         servers = self._servers(site)
         lacking = self.serving.balancers - self._served_by(site)
+        if self._served_by(site):
+            lacking -= {balancer for server in servers for balancer in server.ignored_by}
         if not self.serving.balancers:
             yield Fault(site.name, "may be down, since no balancer responds", "rosterctl status", is_starting=True)
         elif lacking and not any(server.is_closed for server in servers):
@@ -108,4 +112,4 @@ def _crashes(container: Container, host: HostState) -> Iterator[Fault]:
     elif container.status == "paused":
         yield Fault(name, f"is paused on {host.name}", f"docker unpause {container.name}")
     elif container.health == "unhealthy":
-        yield Fault(name, f"fails its HEALTHCHECK on {host.name}", logs)
+        yield Fault(name, f"fails its HEALTHCHECK on {host.name}", logs, is_only_unhealthy=True)

@@ -46,6 +46,8 @@ class Attempt:
     """The number of new containers, by service and host."""
     excused: tuple[str, ...] = ()
     """The services that were down already."""
+    failures: tuple[str, ...] = ()
+    """Why it has failed, if it runs all the same."""
 
 
 @dataclass(frozen=True, slots=True)

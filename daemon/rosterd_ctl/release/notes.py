@@ -77,7 +77,10 @@ def _of_mounts(wanted: Definitions, service: Service, *, is_created: bool) -> It
     for host in wanted.placement.hosts[service.name]:
         for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
             where = f"{placed.source} on {host.name}"
-            if mount.storage is Storage.DATA and is_created:
+            recorded = host.data.get(service.name, {}).get(mount.target, placed.source)
+            if is_created and placed.holds_data and recorded != placed.source:
+                yield f"{service.name} gets {where} at {mount.target}, and its earlier data stays in {recorded}"
+            elif mount.storage is Storage.DATA and is_created:
                 yield f"the folder {mount.source!r} is data, and lies at {where}"
             elif mount.storage is Storage.SEEDED and placed.source != shipped_path(wanted.project.name, mount):
                 yield f"{mount.source} is not sent, since an app may have written {where}: to send it, add :ro"

@@ -305,6 +305,10 @@ class _Planner:
         """With Compose it would start together with the sites, so an app may wait for it without saying so."""
         if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
             return False
+        # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
+        are_sites_up = not any(map(self._is_missing, self._project.of_kind(Kind.SITE)))
+        if are_sites_up and not units.is_named_as_job(service):
+            return False
         return units.may_prepare_sites(self._project, service)
 
     def _changed_apps(self, site: Service) -> list[Service]:

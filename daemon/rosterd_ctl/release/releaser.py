@@ -13,7 +13,7 @@ from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import Kind
-from rosterd_ctl.release.drift import of_retired
+from rosterd_ctl.release.drift import drift, of_retired
 from rosterd_ctl.release.goal import as_it_runs, assumed_attempt, running_replicas
 from rosterd_ctl.release.history import Outcome, Release
 from rosterd_ctl.release.journal import Journal
@@ -73,9 +73,22 @@ class Releaser:
         elif number is None and ended and ended.outcome is Outcome.UNDONE:
             say("done: the unfinished release is undone. To go further back, run this again")
             return
+        elif number is None and self._is_half_undone(has_just_ended=ended is not None):
+            number = self.seen.history.standing[-1].number
         target, project = self.seen.history.rollback_target(number)
         say(f"returning to release {target.number}, of {target.time} by {target.person}")
         self.release(Request(project, self._targets.hosts, is_rollback=True), target.commit, target.number)
+
+    def _is_half_undone(self, *, has_just_ended: bool) -> bool:
+        """The way back then leads to the current release, and not to the one before."""
+        history, states = self.seen.history, self.seen.states
+        if not history.has_failed_undo or not history.standing:
+            return False
+        failed = {
+            (release.number, name) for release in history.releases if not release.stands for name in release.replaced
+        }
+        has_leftovers = any((replica.release, replica.service) in failed for replica in running_replicas(states))
+        return has_just_ended or has_leftovers or any(drift(states, history))
 
     def release(self, request: Request, commit: str, rollback_to: int | None = None) -> None:
         """Raises CtlError unless the requested project runs in the end."""
@@ -194,7 +207,9 @@ class Releaser:
         waiting = f", but the changes to {', '.join(plan.behind)} wait" if plan.behind else ""
         if not self._options.is_dry_run:
             self._remove_retired()
-            if faults := self._lasting_faults(plan, request, look):
+            attempt = self.seen.ledger.attempt
+            failures = attempt.failures if attempt.release == len(self.seen.history.releases) else ()
+            if faults := failures or self._lasting_faults(plan, request, look):
                 raise CtlError(f"nothing has changed, but {'; '.join(map(str, faults))}")
         say(f"nothing to do{waiting}")
 
@@ -215,11 +230,12 @@ class Releaser:
             look = self._look()
 
     def _excused(self, faults: Sequence[Fault], plan: Plan, request: Request) -> list[str]:
-        """Return the sites that are down already, and the failing services that this run is not about."""
+        """Return the sites that are down already, what is unhealthy already, and what this run is not about."""
         excused = []
-        for name in (fault.service for fault in faults):
+        for fault in faults:
+            name = fault.service
             is_left_alone = name in request.inactive or (request.named and name not in request.named)
-            if is_left_alone or plan.result.services[name].kind is Kind.SITE:
+            if is_left_alone or fault.is_only_unhealthy or plan.result.services[name].kind is Kind.SITE:
                 excused.append(name)
         return excused
 

@@ -246,6 +246,9 @@ class Settlement:
             self._supplies.prune(history.with_last(ended), list(self._locks.values()))
         except FAILURES as error:
             say(f"warning: {cause_of(error)}")
+        if self._has_passed:
+            ledger = self._journal.ledger
+            self._journal.ledger = replace(ledger, attempt=replace(ledger.attempt, failures=tuple(failures)))
         self._journal.amend(ended)  # at last, so that a run which dies has not ended its release
         return Ending(outcome, self._has_passed, problems)
 

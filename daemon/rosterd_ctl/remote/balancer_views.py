@@ -86,11 +86,14 @@ def _server(balancer: str, view: View, member: Document) -> Server:
     has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
     is_drained = has_state or any(row["manual_state"] for _, row in rows)
     problem = next(_problems(view.status, member, rows), "")
+    is_barred = any(barred["server"] == member["name"] for barred in view.status["barred"])
+    is_ignored = member["status"] == "alive" and not rows and not is_barred
     return Server(
         id=tags[CONTAINER],
         host=tags[HOST],
         service=tags[COMPOSE].partition("/")[2],
         served_by=frozenset() if problem else frozenset({balancer}),
+        ignored_by=frozenset({balancer}) if is_ignored else frozenset(),
         is_closed=is_drained or any(service["maintenance"] for service, _ in rows),
         is_drained=is_drained,
         problem=problem,
@@ -107,7 +110,9 @@ def _problems(status: Document, member: Document, rows: Sequence[tuple[Document,
         yield f"its host {tags[HOST]} does not respond"
     is_routed_by_settings = {service["source"] for service, _ in rows} == {"settings"}
     if not is_routed_by_settings:
-        yield from (error["reason"] for error in status["declaration_errors"] if name in error["members"])
+        served = {service["name"] for service, _ in rows}  # a site may lose some names, and serve the others
+        errors = (error for error in status["declaration_errors"] if error["service"] not in served)
+        yield from (error["reason"] for error in errors if name in error["members"])
     yield from (barred["reason"] for barred in status["barred"] if barred["server"] == name)
     if not rows:
         yield f"no service has it as a server: see `rosterctl explain {member['node']}`"
@@ -138,6 +143,7 @@ def _united(first: Server, second: Server) -> Server:
     return replace(
         first,
         served_by=first.served_by | second.served_by,
+        ignored_by=first.ignored_by | second.ignored_by,
         is_closed=first.is_closed or second.is_closed,
         is_drained=first.is_drained or second.is_drained,
         problem=first.problem or second.problem,

@@ -19,6 +19,8 @@ class Server:
     service: str
     served_by: frozenset[str] = frozenset()
     """The balancers on which it passes its health check, and may get requests."""
+    ignored_by: frozenset[str] = frozenset()
+    """The balancers whose settings have no service for it."""
     is_closed: bool = False
     """A person has drained it, or has put it or its site into maintenance."""
     is_drained: bool = False

@@ -3,7 +3,11 @@
 import pytest
 
 from rosterd.members.hosts import HostList, with_containers
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.release.goal import Version, Wanted
+from rosterd_ctl.release.last_look import Look
 from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
+from rosterd_ctl.remote.running import SERVICE, Container, HostState
 from testbed.members import record
 from tests.support.answers import members_answer, status_answer
 from tests.support.explained import report
@@ -42,6 +46,10 @@ CASES = {
     "set aside": (view(row={"weight_reason": "deploy"}), ""),
     "no service": (tagged("role", "other"), ""),
     "one site refused": (view(service={"source": "declared"}, declaration_errors=REFUSED), ""),
+    "one name refused": (
+        view(service={"source": "declared", "name": "backend.admin"}, declaration_errors=REFUSED),
+        "served",
+    ),
     "no auth server": (view(service={"missing_auth_server": "sso"}), ""),
     "unhealthy": (tagged("registrar.health", "unhealthy"), ""),
     "host failed": (view(host_status="failed"), ""),
@@ -80,6 +88,16 @@ def test_each_balancer_counts_unless_it_is_skipped():
 
     found = serving_in(views, {"web3": "down"}, "shop", ("web2-f00", "web3"))
     assert (found.balancers, found.silent, found.server(ID).problem) == ({"web1"}, {}, "")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_down"),
+    [("healthy", "no service", False), ("no service", "no service", True), ("healthy", "not in HAProxy", True)],
+)
+def test_a_site_needs_each_balancer_that_has_a_service_for_it(first, second, is_down):
+    found = serving_in({"web1": CASES[first][0], "web2": CASES[second][0]}, {}, "shop", ())
+    host = HostState("web1", "", "", containers=(Container(ID, "app", {SERVICE: "app"}),))
+    assert bool(Look([host], found).faults([Wanted("app", Kind.SITE, 1, Version.ANY, {"web1": 1})])) is is_down
 
 
 def test_every_balancer_has_to_vouch_for_a_hold():

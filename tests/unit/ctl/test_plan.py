@@ -339,3 +339,16 @@ def test_newer_or_damaged_history_is_refused_without_its_content(content):
     with pytest.raises(Refused) as refusal:
         history_in(content, "history.json")
     assert "s3cret" not in str(refusal.value)
+
+
+def test_job_of_a_running_project_still_follows_the_switch(running):
+    running.services["purge"] = {"image": "app"}
+    running.rebuild()
+    assert running.steps() == [*RELEASE, "purge web1"]
+
+
+def test_no_guess_stops_a_site_that_says_start_first(world):
+    world.services["rq"], world.urls = {"image": "app"}, ["web1"]
+    world.services["web"]["depends_on"]["rq"] = {"condition": "service_started"}
+    world.services["web"]["deploy"] = {"update_config": {"order": "start-first"}}
+    assert not any(step.apps or step.proxies for step in world.plan().steps)

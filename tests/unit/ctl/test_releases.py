@@ -193,3 +193,38 @@ def test_the_version_that_a_guard_brings_back_after_a_power_cut_is_not_retired(e
 def test_a_sequence_of_accidents_breaks_no_law(seed):
     if broken := violation(seed):
         pytest.fail(broken)
+
+
+def with_job(world, **keys):
+    """Return the container of a job that has outlasted its release."""
+    world.build("tool")
+    world.services["job"] = {"image": "tool", **keys}
+    ends(world.deploy(), 0)
+    (container,) = world.web1.docker.running("job")
+    return container
+
+
+def test_a_job_with_a_volume_may_end(world):
+    job = with_job(world, volumes=[UPLOADS])
+    job.end(0)
+    job.image["Behaviours"]["job"] = Behaviour.COMPLETES
+    release(world)
+
+
+def test_a_job_that_ends_during_a_release_is_not_run_again(world):
+    job = with_job(world)
+    world.build()
+    ends(world.deploy("web", accidents=[Accident("web: switch", lambda: job.end(0))]), 0)
+    assert not world.running("job")
+
+
+def test_a_rollback_goes_back_once_a_partial_undo_has_healed(world):
+    release(world)
+    (database,) = world.web1.docker.running("db")
+    database.behaviour, database.changes_at = Behaviour.CRASHES, world.scheduler.now
+    world.build(web=Behaviour.FAILS_REQUESTS)
+    ends(world.deploy(), 1, "rosterctl logs db")
+    database.behaviour = Behaviour.RUNS
+    world.wait(30)
+    ends(world.roll_back(), 0)
+    assert world.served() == {"app1"}
