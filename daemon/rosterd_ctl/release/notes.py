@@ -22,7 +22,10 @@ def of_services(wanted: Definitions, created: Sequence[Service], history: Histor
         yield from _of_mounts(wanted, service, is_created=is_created)
     lasting = (service for service in created if service.kind is not Kind.MIGRATION)
     if names := [service.name for service in lasting if not service.restart and not history.is_job(service.name)]:
-        yield f"without a restart policy, a crash or a reboot ends {', '.join(names)}: add `restart: unless-stopped`"
+        yield (
+            f"without a restart policy, a crash or a reboot ends {', '.join(names)}: "
+            'add `restart: unless-stopped`, or `restart: "no"` for a job that is meant to end'
+        )
 
 
 def of_unused_hosts(wanted: Definitions, listed: Sequence[HostState]) -> Iterator[str]:
