@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from rosterd_ctl.project.model import Kind, Project, Service
+from rosterd_ctl.project.units import proxies_of, sites_of
 from rosterd_ctl.release.history import History, Outcome, Release
 from rosterd_ctl.release.ledger import Attempt, Replica
 from rosterd_ctl.remote.running import Container, HostState
@@ -98,12 +99,34 @@ def goal_of(history: History, attempt: Attempt, hosts: Sequence[HostState]) -> l
     release = history.releases[-1]
     has_passed = release.outcome is Outcome.FINISHING
     services = {**history.services, **release.services}
-    goal = [_wanted(service, release, attempt, hosts) for service in services.values()]
+    project = Project("", services)
+    goal = _with_whole_units(project, [_wanted(service, release, attempt, hosts) for service in services.values()])
     # A service that was given up may still need those that the release drops.
     if has_passed and not any(wanted.is_given_up for wanted in goal):
         goal = [wanted for wanted in goal if wanted.name not in release.removed]
         goal += (Wanted(name, Kind.WORKER, release.number, Version.NONE, {}) for name in release.removed)
-    return sorted(goal, key=lambda wanted: list(Kind).index(wanted.kind))
+    return sorted(goal, key=lambda wanted: _turn_of(project, wanted))
+
+
+def _with_whole_units(project: Project, goal: Sequence[Wanted]) -> list[Wanted]:
+    """An app is given up together with its sites."""
+    given_up = {wanted.name for wanted in goal if wanted.is_given_up}
+    whole = []
+    for wanted in goal:
+        sites = sites_of(project, project.services[wanted.name])
+        if wanted.version is Version.NEW and sites and given_up.issuperset(sites):
+            as_before = Counter(replica.host for replica in wanted.before)
+            whole.append(replace(wanted, version=Version.OLD, replicas=as_before, is_given_up=True))
+        else:
+            whole.append(wanted)
+    return whole
+
+
+def _turn_of(project: Project, wanted: Wanted) -> tuple[bool, int]:
+    """A proxy may refuse to start before its upstream."""
+    service = project.services.get(wanted.name)
+    is_needed = wanted.kind in (Kind.DATA, Kind.MIGRATION) or (service and proxies_of(project, service))
+    return not is_needed, list(Kind).index(wanted.kind)
 
 
 def _wanted(service: Service, release: Release, attempt: Attempt, hosts: Sequence[HostState]) -> Wanted:

@@ -143,3 +143,20 @@ def test_a_recovery_reloads_the_proxy_or_else_restarts_it(empty, can_reload):
     empty.deploy(accidents=[Accident("draining", empty.kill)])
     assert (empty.deploy().exit_code, empty.behind_nginx()) == (0, "app2")
     assert (nginx.started_at == started_at) is can_reload
+
+
+def test_an_old_unit_that_was_pruned_is_created_again_with_its_app_first(world):
+    world.build(nginx=Behaviour.FAILS_REQUESTS)
+    assert world.deploy(accidents=[Accident(SWITCHED, world.prune)]).last_line.endswith("is undone")
+    assert world.behind_nginx() == "app1"
+
+
+def test_a_unit_stays_whole_if_its_guard_takes_it_back_after_it_has_passed(world):
+    class OncePassed(Accident):
+        def is_due(self, _command):
+            return world.history().releases[-1].outcome == "finishing"
+
+    world.build()
+    world.deploy(accidents=[OncePassed("", world.kill)])
+    assert "app has not got this release" in world.roll_back(1).output
+    assert world.behind_nginx() == "app1"
