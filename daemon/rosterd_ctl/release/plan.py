@@ -437,4 +437,7 @@ class _Planner:
         for name in removed:
             yield f"{name} is not part of this release, and is stopped; its volumes stay"
         for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
-            yield f"{name} has left the file and does not respond: what is replaced is retired there"
+            yield (
+                f"{name} has left the file and does not respond: what is replaced is retired there. "
+                f"If it has a balancer, give --skip-balancer {name}"
+            )

@@ -53,6 +53,8 @@ def _problem(wanted: Definitions, service: Service, host: HostState, other: Serv
     problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
     if service.name in units.sites_of(project, other) and not other.hosts and not project.data_of(other):
         problem += f". To run {other.name} on each host of the site instead, set its x-rosterd.kind: app"
+    elif service.name in units.sites_of(project, other):
+        problem += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
     return problem
 
 

@@ -84,7 +84,7 @@ def _server(balancer: str, view: View, member: Document) -> Server:
     tags, rows = member["tags"], list(view.rows_of(member))
     state_tags = ["state", f"state.{member['role']}", *(f"state.{service['name']}" for service, _ in rows)]
     has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
-    is_drained = has_state or any(row["manual_state"] for _, row in rows)
+    is_drained = (has_state and member["status"] != "left") or any(row["manual_state"] for _, row in rows)
     problem = next(_problems(view.status, member, rows), "")
     is_barred = any(barred["server"] == member["name"] for barred in view.status["barred"])
     is_ignored = member["status"] == "alive" and not rows and not is_barred

@@ -56,6 +56,7 @@ CASES = {
     "host shut down": (view(RUNNING.after({}), "left"), ""),
     "maintenance": (view(service={"maintenance": True}), "closed"),
     "drained": (tagged("state", "drain"), "closed drained"),
+    "drained, and gone": (view(HostList({"app-r": TAGS | {"state": "drain"}}).after({}), "left"), ""),
     "retired": (view(RUNNING.retiring({ID})), "retired"),
 }
 

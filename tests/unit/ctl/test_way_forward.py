@@ -41,6 +41,7 @@ def test_the_version_that_serves_runs_with_its_workers_until_a_fix(world):
     assert (world.served("blog"), world.running("feeds")) == ({"blog1"}, ["blog1"])
     last = world.history().standing[-1]
     assert (last.number, last.outcome) == (2, Outcome.PARTIAL)
+    assert world.deploy("web").exit_code == 1, "a retry does not make it a success"
     world.build()
     assert (world.deploy().exit_code, world.served(), world.served("blog")) == (0, {"app3"}, {"blog2"})
 
