@@ -18,6 +18,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from docker.types import LogConfig
+
 from rosterd_node.registrar.snapshots import FOLDER, Label, Store
 
 if TYPE_CHECKING:
@@ -87,7 +89,7 @@ class Copier:
             network_mode="none",
             userns_mode="host",
             security_opt=["label=disable"],
-            log_config={"type": "json-file"},
+            log_config=LogConfig(type="json-file"),
         )
         image = self._api.inspect_container(socket.gethostname())["Image"]
         entrypoint = ["python", "-m", MODULE, json.dumps(order)]
