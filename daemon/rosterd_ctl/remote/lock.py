@@ -121,7 +121,7 @@ def _await_free(host: Host, name: str, project: str) -> None:
     while container := host.engine.container(name):
         if time.monotonic() < give_up_at:
             time.sleep(0.2)
-        elif container["State"]["Running"] and host.engine.read(name, f"{folder_of(project)}/{FOLDER}/{RESTORING}"):
+        elif container["State"]["Running"] and _is_restoring(host, project):
             raise Refused(
                 f"{host.name} is restoring a snapshot of {project}, and tries until that succeeds: wait for the end. "
                 "If it does not come, make room on that host's disk, and stop any container that has the data"
@@ -133,6 +133,13 @@ def _await_free(host: Host, name: str, project: str) -> None:
             )
         else:  # its run has died between creating and starting it
             host.engine.api.remove_container(container["Id"])
+
+
+def _is_restoring(host: Host, project: str) -> bool:
+    """Newer engines read no file of the guard itself, whose socket is mounted through a link."""
+    folder = folder_of(project)
+    with host.engine.mounted(host.image, folder) as window:
+        return host.engine.read(window, f"{folder}/{FOLDER}/{RESTORING}") is not None
 
 
 def _refusal(host: Host, name: str, run: str, complaint: str) -> Refused:
