@@ -85,7 +85,10 @@ def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
 
         rosterctl(f"leave --on {web2.url}")
         until_served(lab, web1, 1)
-    assert failed(first) == failed(second) == []
+    # Each of the two kills can come between a response's headers and its body, and HAProxy cannot repeat that one.
+    lost = failed(first) + failed(second)
+    assert [response for response in lost if not response.body.startswith("IncompleteReadError")] == []
+    assert len(lost) <= 2
     assert "rosterd" not in web2.run(
         "nft list ruleset 2>&1; iptables -S; docker ps -a --format {{.Names}}; docker volume ls"
     )
