@@ -1,9 +1,8 @@
-"""A machine of a lab with `rosterctl`, which reaches the other hosts over real ssh."""
+"""A laptop in a lab, with checkouts of the projects in `projects/`."""
 
 from __future__ import annotations
 
 import json
-import os
 import shlex
 import shutil
 import subprocess
@@ -12,10 +11,9 @@ from pathlib import Path
 
 import psutil
 
-from testbed.containers.hosts import Host, run
-from testbed.containers.lab import Lab
+from testbed.containers.hosts import Host
 from testbed.containers.quick_start import build
-from tests.e2e.readme import ROSTERCTL
+from testbed.containers.workstation import Workstation
 
 PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400
@@ -31,52 +29,11 @@ def base_images() -> dict[str, str]:
     }
 
 
-class Laptop:
-    def __init__(self, lab: Lab, images: dict[str, str], **options: bool) -> None:
-        self._lab = lab
-        self.host = lab.add("laptop", images, **options)
-        self.home, self._tools = self.host.home, self.host.folder / "tools"
-        self._tools.mkdir()
-        run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self._tools / "key"))
-        (self._tools / "config").write_text(
-            f"IdentityFile {self._tools}/key\nUserKnownHostsFile {self._tools}/known\nStrictHostKeyChecking no\n"
-        )
-        # ssh finds its configuration by the user, and not by HOME.
-        self.host.install("ssh", f"{shutil.which('ssh')} -F {self._tools}/config")
-        self.host.install("rosterctl", ROSTERCTL)
-
-    def add_host(self, name: str, images: dict[str, str], **options: bool) -> Host:
-        """Add a bare host with sshd. It has the images under other names, which saves the time to send them."""
-        host = self._lab.add(name, {f"other-{tag}": image for tag, image in images.items()}, **options)
-        self.open_ssh(host)
-        return host
-
-    def open_ssh(self, host: Host, *, forwards: bool = True) -> None:
-        """Start sshd on a host, also after its reboot."""
-        options = f"-oAuthorizedKeysFile={self._tools}/key.pub -oStrictModes=no -oUsePAM=yes"
-        options += f" -oDisableForwarding={'no' if forwards else 'yes'} -oSetEnv=HOME={host.home}"
-        host.run(
-            f"mkdir -p /run/sshd; /usr/sbin/sshd -f /dev/null -h {self._tools}/key -E {host.folder}/sshd {options}"
-        )
-        with (self._tools / "config").open("a") as config:
-            config.write(f"Host {host.name}\n  HostName {host.address}\n")
-
+class Laptop(Workstation):
     def check_out(self, project: str, folder: str, version: str = "1") -> Checkout:
         checkout = Checkout(self, shutil.copytree(PROJECTS / project, self.home / folder))
         checkout.write("VERSION", version)
         return checkout
-
-    def command(self, script: str) -> list[str]:
-        return [
-            *self.host.inside,
-            "env",
-            "-u",
-            "DOCKER_HOST",
-            f"PATH={self.host.folder}/bin:{os.environ['PATH']}",
-            "sh",
-            "-ec",
-            script,
-        ]
 
 
 class Checkout:

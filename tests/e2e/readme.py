@@ -10,16 +10,15 @@ from __future__ import annotations
 
 import json
 import shutil
-import sys
 from collections.abc import Mapping
 
 from compose import HOME
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab
 from testbed.containers.quick_start import build_app, failed
+from testbed.containers.workstation import ROSTERCTL
 from testbed.polling import until
 
-ROSTERCTL = f"{sys.executable} -m rosterd_ctl"
 SHOP = {"image": "my-app", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}
 PYTHON = ("/usr/bin/python3.13", "-S", "-c")
 """Runs code in a container of the application, which has no shell."""

@@ -1,7 +1,7 @@
 """Entry point of `make bench`; `options` lists the variables.
 
 Exit codes: 0 if everything possible was measured, 1 if a run failed or reached its time limit (its row has the
-reason), 2 for wrong usage, 130 if it was interrupted. A missed goal is no failure.
+reason), 2 for wrong usage, 130 if it was interrupted. A missed goal or a worse ratio is no failure.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ from tools.bench.figures import NOT_MEASURED, Figures
 from tools.bench.goals import print_goals
 from tools.bench.machine import ABOUT, SPEED, hardware, speed
 from tools.bench.options import Options, WrongUsage, options_of
+from tools.bench.page import published
 from tools.bench.programs import Missing
+from tools.bench.regressions import print_regressions
 from tools.bench.report import Report, as_json, print_report
 from tools.bench.scenarios import ON_REQUEST, SCENARIOS
 from tools.bench.scenarios.scenario import Bench
@@ -55,6 +57,7 @@ def main(console: Console) -> int:
     except WrongUsage as error:
         console.print(f"bench: {error}", highlight=False)
         return 2
+    earlier = published()  # this run may overwrite it
     report: Report = {ABOUT: about(options)}
     # The path is short, because the directory has sockets, whose paths are limited to 107 bytes.
     directory = Path(tempfile.mkdtemp(prefix="bench-", dir="/tmp"))
@@ -74,6 +77,8 @@ def main(console: Console) -> int:
         save(options, report)
         print_report(console, report)
         print_goals(console, report)
+        if not options.quick:
+            print_regressions(console, report, earlier)
     return int(any(is_broken(figures) for contenders in report.values() for figures in contenders.values()))
 
 

@@ -21,7 +21,8 @@ from compose import HOME
 from compose.containers.engine import Engine, EngineError
 from compose.containers.images import make_images
 from testbed.containers.lab import open_lab
-from testbed.containers.quick_start import COMPOSE_FILE, DEPLOY, Response, build, build_app, failed
+from testbed.containers.quick_start import COMPOSE_FILE, Response, build, build_app, failed
+from testbed.containers.workstation import ROSTERCTL
 from tools.bench import programs
 from tools.bench.contenders.contender import found
 from tools.bench.peers import TRAEFIK_OPTIONS, write_traefik_routes
@@ -39,7 +40,7 @@ APP_IMAGE = "rosterd-bench-app"
 FIRST_APP = "app"
 
 _VERSIONS = ("1", "2", "broken")
-_ROSTERD_IMAGES = ("rosterd-balancer", "rosterd-registrar")
+ROSTERD_IMAGES = ("rosterd-balancer", "rosterd-registrar")
 _TRAEFIK_IMAGE = "rosterd-bench-traefik"
 _WITHIN_S = 90.0
 _POLL_S = 0.02
@@ -101,12 +102,12 @@ class Setup:
 QUICK_START = Setup(
     _rosterd_labels,
     json.dumps({"services": {}}),
-    _ROSTERD_IMAGES,
+    ROSTERD_IMAGES,
     balancer="rosterd-balancer",
     start="./rosterd-host init; $COMPOSE up -d",
     stop="$COMPOSE down; ./rosterd-host leave --purge",
 )
-SIDECARS = Setup(_rosterd_labels, COMPOSE_FILE.read_text(encoding="utf-8"), _ROSTERD_IMAGES)
+SIDECARS = Setup(_rosterd_labels, COMPOSE_FILE.read_text(encoding="utf-8"), ROSTERD_IMAGES)
 
 TRAEFIK = Setup(_traefik_labels, json.dumps({"services": {"balancer": _TRAEFIK_SERVICE}}), (_TRAEFIK_IMAGE,))
 """Without a health check, which could only delay its first response."""
@@ -133,10 +134,11 @@ class DockerHost:
             "IMAGE": f"{APP_IMAGE}:{self.version}",
         }
 
-    def define(self, apps: Sequence[str]) -> None:
+    def define(self, apps: Sequence[str], replicas: int = 1) -> None:
         """Put these applications into the project, each as a site of its own."""
         services = {
-            app: {"image": "${IMAGE}", "labels": self.setup.labels(app), "restart": "unless-stopped"} for app in apps
+            app: {"image": "${IMAGE}", "labels": self.setup.labels(app), "restart": "unless-stopped", "scale": replicas}
+            for app in apps
         }
         (self.host.home / "compose.override.yaml").write_text(json.dumps({"services": services}), encoding="utf-8")
 
@@ -170,16 +172,14 @@ class DockerHost:
 @contextmanager
 def docker_host(setup: Setup, log: Callable[[str], None]) -> Iterator[DockerHost]:
     """Boot a host that has the images and the files of a set-up. Nothing runs on it yet."""
-    if os.geteuid() != 0 or not found("dockerd"):
-        raise programs.Missing("needs root and dockerd, for an engine of its own (compose/setup e2e installs it)")
     with not_counted():
-        engine = _engine_with_images(log)
+        engine = engine_with_images(log)
         if _TRAEFIK_IMAGE in setup.images:
             _build_traefik()
     with open_lab() as lab:
         host = lab.add("bench", [*setup.images, *(f"{APP_IMAGE}:{version}" for version in _VERSIONS)])
         shutil.copy(HOME / "compose" / "rosterd-host", host.home)
-        shutil.copy(DEPLOY, host.home)
+        host.install("rosterctl", ROSTERCTL)
         (host.home / "compose.yaml").write_text(setup.compose_file, encoding="utf-8")
         place = DockerHost(setup, host, lab.stranger, engine.compose_command)
         place.define([FIRST_APP])
@@ -187,8 +187,10 @@ def docker_host(setup: Setup, log: Callable[[str], None]) -> Iterator[DockerHost
 
 
 @cache
-def _engine_with_images(log: Callable[[str], None]) -> Engine:
+def engine_with_images(log: Callable[[str], None]) -> Engine:
     """Build rosterd's images from this tree, and the application's, on the machine's engine."""
+    if os.geteuid() != 0 or not found("dockerd"):
+        raise programs.Missing("needs root and dockerd, for an engine of its own (compose/setup e2e installs it)")
     try:
         engine = Engine.find("rosterd")
     except EngineError as error:

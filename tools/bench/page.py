@@ -34,6 +34,7 @@ COMPARISONS: Final = (
         (
             ("start the balancer and one app", "startup", "cold_p50_s"),
             ("start one more app", "startup", "app_p50_s"),
+            ("release a tiny changed build over ssh (Compose: until it returns)", "deploy", "p50_s"),
             ("memory with 5 apps", "startup", "few_pss_mib"),
             ("memory with 5 apps, on a host without a balancer", "startup", "no_balancer_pss_mib"),
             ("memory with 50 apps", "startup", "many_pss_mib"),
@@ -50,9 +51,9 @@ COMPARISONS: Final = (
             ("`docker stop` of one of two", "containers", "stop_failed"),
             ("`docker kill` of one of two", "containers", "kill_failed"),
             ("`docker compose up -d` with a new image", "containers", "new_tag_failed"),
-            ("`rosterd-deploy` of a good version", "containers", "deploy_failed"),
-            ("`rosterd-deploy` of a broken version: reads", "containers", "broken_failed_gets"),
-            ("`rosterd-deploy` of a broken version: writes", "containers", "broken_failed_posts"),
+            ("a deploy of a good version", "containers", "deploy_failed"),
+            ("a deploy of a broken version: reads", "containers", "broken_failed_gets"),
+            ("a deploy of a broken version: writes", "containers", "broken_failed_posts"),
             ("an upgrade of rosterd, with a slow response and a WebSocket", "containers", "upgrade_failed"),
             ("`docker restart` of the registrar", "containers", "registrar_restart_failed"),
             ("`docker restart` of the balancer", "containers", "balancer_restart_failed"),
@@ -100,6 +101,7 @@ COMPARISONS: Final = (
             ("a join among 10,000 with the proxy slowed down", "scale_slowed", "join_p50_s"),
             ("a join among 10,000 with the proxy slowed down, p99", "scale_slowed", "join_p99_s"),
             ("500 joins at once among 10,000", "scale_10000", "burst_join_s"),
+            ("the same if every change is a reload", "wave", "reload_p50_s"),
             ("500 leaves at once among 10,000", "scale_10000", "burst_leave_s"),
             ("a restart of the daemon with 10,000 members", "scale_10000", "restart_s"),
             ("idle CPU use of the daemon with 10,000 members", "scale_10000", "idle_cpu_percent"),
@@ -116,6 +118,7 @@ _COLUMNS: Final = {
     "rosterd": "rosterd",
     "rosterd_sidecars": "rosterd with sidecars",
     "traefik": "Traefik",
+    "compose": "Compose alone",
     "nginx": "nginx",
     "envoy": "Envoy",
     "dns": "HAProxy with DNS",
@@ -133,9 +136,15 @@ _LOADS: Final = {"throughput": "requests", "tls_requests": "requests over TLS", 
 _THROUGHPUT: Final = "The rates are per second, and higher is better. In brackets is the proxy's CPU time for each."
 
 
+def published() -> Report:
+    """Return the run that the manual shows."""
+    report: Report = json.loads(RESULTS.read_text(encoding="utf-8"))
+    return report
+
+
 def section() -> str:
     """Return the published run as Markdown."""
-    return markdown(json.loads(RESULTS.read_text(encoding="utf-8")))
+    return markdown(published())
 
 
 def markdown(report: Report) -> str:

@@ -7,6 +7,7 @@ from tools.bench.scenarios import (
     churn,
     containers,
     crash,
+    deploy,
     live,
     membership,
     scale,
@@ -15,12 +16,16 @@ from tools.bench.scenarios import (
     startup,
     template,
     throughput,
+    wave,
 )
 from tools.bench.scenarios.scenario import Scenario
 
 SCENARIOS: tuple[Scenario, ...] = (
     startup.SCENARIO,
+    deploy.SCENARIO,
+    template.SCENARIO,
     *scale.SCENARIOS,
+    wave.SCENARIO,
     burst.SCENARIO,
     *services.SCENARIOS,
     *throughput.SCENARIOS,
@@ -29,7 +34,6 @@ SCENARIOS: tuple[Scenario, ...] = (
     membership.SCENARIO,
     churn.SCENARIO,
     crash.SCENARIO,
-    template.SCENARIO,
     live.SCENARIO,
     *check.SCENARIOS,
     agents.SCENARIO,

@@ -65,9 +65,10 @@ def _restart(place: DockerHost, container: str) -> None:
 def _deploy(place: DockerHost, version: str, exit_code: int) -> None:
     """Deploy a version. Version 1 serves afterwards, because it is the new one, or because the new one has failed."""
     place.version = version
-    done = place.host.attempt(f"./rosterd-deploy {FIRST_APP}", place.environ)
+    place.define([FIRST_APP], replicas=2)
+    done = place.host.attempt("rosterctl deploy --yes", place.environ)
     if done.returncode != exit_code:
-        raise RuntimeError(f"rosterd-deploy of version {version} ended with {done.returncode}: {done.stderr}")
+        raise RuntimeError(f"the deploy of version {version} ended with {done.returncode}: {done.stderr}")
     place.version = "1"
     place.until_served(2, place.version)
 

@@ -20,6 +20,7 @@ from tools.bench.bursts import beside_bursts, burst, half_fail
 from tools.bench.children import Traffic, wait_for_answers
 from tools.bench.contenders.envoy import Envoy
 from tools.bench.contenders.nginx import Nginx
+from tools.bench.contenders.rosterd import Rosterd
 from tools.bench.contenders.shipped import master_reloads
 from tools.bench.figures import Figures, of_requests, rounded
 from tools.bench.joins_of_others import by_file
@@ -30,7 +31,7 @@ from tools.bench.scenarios.scenario import Bench, Results, Scenario, for_each
 from tools.bench.waiting import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from tools.bench.contenders.driven import DrivenByFile
 
@@ -99,9 +100,9 @@ def _steady_changes(place: Place) -> Figures:
 
 
 @contextmanager
-def _started(bench: Bench, members: int) -> Iterator[tuple[Place, float]]:
+def started(bench: Bench, members: int, environ: Mapping[str, str] = Rosterd.environ) -> Iterator[tuple[Place, float]]:
     """Yield a balancer with this number of members, and the duration of its start."""
-    with played_cluster(bench.folder(), members) as cluster:
+    with played_cluster(bench.folder(), members, environ) as cluster:
         cluster.daemon.add_settings("max_servers = 20_000\n")
         begin = time.monotonic()
         cluster.daemon.start_both()
@@ -109,7 +110,7 @@ def _started(bench: Bench, members: int) -> Iterator[tuple[Place, float]]:
 
 
 def _slowed_rosterd(bench: Bench) -> Results:
-    with _started(bench, bench.of(SIZES[-1], _QUICK_SIZE)) as (place, _):
+    with started(bench, bench.of(SIZES[-1], _QUICK_SIZE)) as (place, _):
         idle_share, _ = idle(place)
         nodes = place.cluster.new_web_servers(bench.of(_JOINS_FOR_P99, 3))
         (worker,) = place.cluster.haproxy.listening_workers()
@@ -119,7 +120,7 @@ def _slowed_rosterd(bench: Bench) -> Results:
 
 def _of_rosterd(size: int, bench: Bench) -> Results:
     """Measure single changes; the commands with the smallest size, and everything else with the largest."""
-    with _started(bench, bench.of(size, _QUICK_SIZE)) as (place, start_s):
+    with started(bench, bench.of(size, _QUICK_SIZE)) as (place, start_s):
         cluster = place.cluster
         held = {"start": longest_s(Delays(), read_delays(cluster.daemon.admin))}
         idle_share, figures = idle(place)
