@@ -4,6 +4,8 @@
 #
 # Targets: `keys` (makes the keys that all share), `logs` (the collector), `balancer`, `node` (for web apps of your own),
 # `webapp`, `registrar`. Layers that change rarely come first: a change of code copies some files and compiles them.
+# The classic builder builds every stage before its target. So `balancer` and `registrar`, which `rosterctl setup` builds,
+# come first. They copy only the files that daemon/rosterd_ctl/cluster/image_sources.py lists.
 # Debian's release and requirements/*.lock pin what is in it.
 # Python packages come from compose/wheels/ when there are any, and from the package index when there are none.
 #
@@ -49,45 +51,6 @@ USER rosterd
 # The program creates a node's folders and keys, and then executes supervisord as the first process.
 ENTRYPOINT ["/usr/bin/python3", "-m", "rosterd_node.container"]
 
-# --- keys: makes the keys that all nodes share, and ends --------------------------------------------------------------
-FROM base AS keys
-ENV WEBAPP_SECRET_FILE=/var/lib/cluster/webapp
-COPY haproxy/__init__.py haproxy/
-COPY haproxy/node haproxy/node/
-COPY daemon/rosterd_node daemon/rosterd_node/
-ENTRYPOINT ["/usr/bin/python3", "-m", "rosterd_node.keys"]
-ARG VERSION=dev
-ARG REVISION=
-LABEL org.opencontainers.image.title="rosterd keys" \
-      org.opencontainers.image.description="Makes the keys that the nodes of a cluster share, and ends" \
-      org.opencontainers.image.version="$VERSION" \
-      org.opencontainers.image.revision="$REVISION"
-
-# --- logs: the collector ----------------------------------------------------------------------------------------------
-FROM base AS logs
-ARG SOURCE_DATE_EPOCH=0
-ENV SERF_ROLE=logs
-USER root
-RUN apt-get update -qq \
- && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends logrotate >/dev/null \
- && rm -rf /etc/machine-id /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* \
- && install -d -o rosterd -g rosterd -m 0750 /var/log/cluster
-COPY haproxy/__init__.py haproxy/
-COPY haproxy/node haproxy/node/
-COPY daemon/rosterd_node daemon/rosterd_node/
-COPY compose/collector compose/collector/
-# logrotate refuses a configuration that others may write, and a checkout may be writable for its group.
-RUN chmod -R go-w compose/collector
-USER rosterd
-HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "tcp://127.0.0.1:2514"]
-CMD ["compose/collector/supervisord.conf"]
-ARG VERSION=dev
-ARG REVISION=
-LABEL org.opencontainers.image.title="rosterd logs" \
-      org.opencontainers.image.description="Collects the logs of a cluster's nodes" \
-      org.opencontainers.image.version="$VERSION" \
-      org.opencontainers.image.revision="$REVISION"
-
 # --- tools for the build of the others, which do not contain them ----------------------------------------------------
 FROM base AS builder
 USER root
@@ -99,10 +62,6 @@ COPY compose/install-packages /build/
 FROM builder AS balancer-packages
 COPY requirements/balancer.lock /build/
 RUN /build/install-packages /build/balancer.lock
-
-FROM builder AS webapp-packages
-COPY requirements/webapp.lock /build/
-RUN /build/install-packages /build/webapp.lock
 
 FROM builder AS registrar-packages
 COPY requirements/registrar.lock /build/
@@ -153,6 +112,70 @@ LABEL org.opencontainers.image.title="rosterd balancer" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION"
 
+# --- registrar: makes members of labelled containers; a host's agent and the sidecars run from this image too ---------
+FROM base AS registrar
+ARG SOURCE_DATE_EPOCH=0
+# The group of Docker's socket differs from host to host. The agents run as rosterd.
+USER root
+RUN apt-get update -qq \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends iproute2 iptables nftables socat >/dev/null \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* \
+ && install -d -o rosterd -g rosterd -m 0750 /run/host
+COPY --from=registrar-packages /opt/venv /opt/venv/
+COPY haproxy/__init__.py haproxy/
+COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
+COPY compose/__init__.py compose/registrar.py compose/rosterd-host compose/
+RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon
+ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.registrar"]
+# It has rosterd_node.hosts.upgrade.
+LABEL org.rosterd.handover=1
+ARG VERSION=dev
+ARG REVISION=
+LABEL org.opencontainers.image.title="rosterd registrar" \
+      org.opencontainers.image.description="Makes labelled containers members of a Serf cluster" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION"
+
+# --- keys: makes the keys that all nodes share, and ends --------------------------------------------------------------
+FROM base AS keys
+ENV WEBAPP_SECRET_FILE=/var/lib/cluster/webapp
+COPY haproxy/__init__.py haproxy/
+COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
+ENTRYPOINT ["/usr/bin/python3", "-m", "rosterd_node.keys"]
+ARG VERSION=dev
+ARG REVISION=
+LABEL org.opencontainers.image.title="rosterd keys" \
+      org.opencontainers.image.description="Makes the keys that the nodes of a cluster share, and ends" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION"
+
+# --- logs: the collector ----------------------------------------------------------------------------------------------
+FROM base AS logs
+ARG SOURCE_DATE_EPOCH=0
+ENV SERF_ROLE=logs
+USER root
+RUN apt-get update -qq \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends logrotate >/dev/null \
+ && rm -rf /etc/machine-id /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* \
+ && install -d -o rosterd -g rosterd -m 0750 /var/log/cluster
+COPY haproxy/__init__.py haproxy/
+COPY haproxy/node haproxy/node/
+COPY daemon/rosterd_node daemon/rosterd_node/
+COPY compose/collector compose/collector/
+# logrotate refuses a configuration that others may write, and a checkout may be writable for its group.
+RUN chmod -R go-w compose/collector
+USER rosterd
+HEALTHCHECK --interval=5s --timeout=3s --start-period=20s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "tcp://127.0.0.1:2514"]
+CMD ["compose/collector/supervisord.conf"]
+ARG VERSION=dev
+ARG REVISION=
+LABEL org.opencontainers.image.title="rosterd logs" \
+      org.opencontainers.image.description="Collects the logs of a cluster's nodes" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION"
+
 # --- node: what a web app of your own is built on ---------------------------------------------------------------------
 FROM base AS node
 ENV SERF_ROLE=backend \
@@ -178,6 +201,10 @@ LABEL org.opencontainers.image.title="rosterd node" \
       org.opencontainers.image.revision="$REVISION"
 
 # --- webapp: the demo web app -----------------------------------------------------------------------------------------
+FROM builder AS webapp-packages
+COPY requirements/webapp.lock /build/
+RUN /build/install-packages /build/webapp.lock
+
 FROM base AS webapp
 ENV NODE_PYTHON=/opt/venv/bin/python \
     SERF_ROLE=backend \
@@ -198,30 +225,5 @@ ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd webapp" \
       org.opencontainers.image.description="The demo web app" \
-      org.opencontainers.image.version="$VERSION" \
-      org.opencontainers.image.revision="$REVISION"
-
-# --- registrar: makes members of labelled containers; a host's agent and the sidecars run from this image too ---------
-FROM base AS registrar
-ARG SOURCE_DATE_EPOCH=0
-# The group of Docker's socket differs from host to host. The agents run as rosterd.
-USER root
-RUN apt-get update -qq \
- && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends iproute2 iptables nftables socat >/dev/null \
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* \
- && install -d -o rosterd -g rosterd -m 0750 /run/host
-COPY --from=registrar-packages /opt/venv /opt/venv/
-COPY haproxy/__init__.py haproxy/
-COPY haproxy/node haproxy/node/
-COPY daemon/rosterd_node daemon/rosterd_node/
-COPY compose/__init__.py compose/registrar.py compose/rosterd-host compose/
-RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon
-ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.registrar"]
-# It has rosterd_node.hosts.upgrade.
-LABEL org.rosterd.handover=1
-ARG VERSION=dev
-ARG REVISION=
-LABEL org.opencontainers.image.title="rosterd registrar" \
-      org.opencontainers.image.description="Makes labelled containers members of a Serf cluster" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION"

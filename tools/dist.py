@@ -20,9 +20,23 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from rosterd_ctl.cluster.image_sources import COMMIT_TIME, commit_time
+
 TREE: Final = Path(__file__).resolve().parents[1]
 DIST: Final = TREE / "dist"
-ROSTERD: Final = ("LICENSE", "README.md", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
+ROSTERD: Final = (
+    ".dockerignore",
+    "LICENSE",
+    "README.md",
+    "compose",
+    "daemon",
+    "docs",
+    "haproxy",
+    "pyproject.toml",
+    "requirements",
+    "setup.cfg",
+    "setup.py",
+)
 """What the wheel of rosterd is made from."""
 
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
@@ -96,6 +110,7 @@ def normalize_sdist(archive: Path, epoch: int) -> None:
 def _copy_rosterd(target: Path) -> None:
     for name in ROSTERD:
         _copy(TREE / name, target / name)
+    (target / COMMIT_TIME).write_bytes(commit_time(TREE))
 
 
 def _copy(source: Path, target: Path) -> None:

@@ -3,6 +3,8 @@
     make images
     python3 -m compose.containers.images [TARGET]...
 
+`rosterctl setup` runs it too, in a copy of the files that its package carries.
+
 It needs only the standard library of Python 3.9, so a machine with Docker needs no set-up. The same goes for the
 modules that it imports. DOCKER_DEFAULT_PLATFORM, such as linux/amd64, builds for another processor.
 
@@ -18,6 +20,7 @@ Each step prints what it does and why. Files that are there already are not fetc
 
 from __future__ import annotations
 
+import argparse
 import os
 import platform
 import runpy
@@ -26,9 +29,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from compose import HOME
@@ -50,7 +55,8 @@ IMAGES = {name: f"rosterd-{name}" for name in ("keys", "logs", "balancer", "weba
 SUITE = "trixie"
 PYTHON = "3.13"
 WHEELS = HOME / "compose" / "wheels"
-LOCKS = {target: f"{target}.lock" for target in ("balancer", "webapp", "registrar")}
+HOST_TARGETS = ("balancer", "registrar")
+"""The images of a Docker host. Their stages come first in the Dockerfile."""
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Docker's names of processors, and those in the names of wheels."""
 NEEDLESS = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
@@ -65,9 +71,21 @@ PROGRESS_S = 5.0
 # debootstrap of an older release does not know the newer one by name; this script fits all of them.
 _SCRIPT = Path("/usr/share/debootstrap/scripts/sid")
 
+image_sources = SimpleNamespace(**runpy.run_path(str(HOME / "daemon/rosterd_ctl/cluster/image_sources.py")))
 
-def make_images(engine: Engine, say: Callable[[str], None], targets: Sequence[str] = tuple(IMAGES)) -> None:
-    """Make the images. Each gets the tags `latest` and ROSTERD_VERSION, by default `dev`.
+
+def make_images(
+    engine: Engine,
+    say: Callable[[str], None],
+    targets: Sequence[str] = tuple(IMAGES),
+    *,
+    tags: Sequence[str] = (),
+    renew: bool = False,
+    is_update: bool = True,
+) -> None:
+    """Make the images. Without `tags`, each gets `latest` and ROSTERD_VERSION, by default `dev`.
+
+    `renew` installs Debian's current packages or fails. An update replaces earlier builds of its sources on the hosts.
 
     Raises:
         EngineError: one cannot be made; the text has the last lines of what the program said.
@@ -76,22 +94,26 @@ def make_images(engine: Engine, say: Callable[[str], None], targets: Sequence[st
         raise EngineError(f"there is no target {unknown[0]!r}: choose from {', '.join(IMAGES)}")
     machine = _wanted_machine(engine)
     _make_base(engine, machine, say)
-    packages_date = _renew_packages(engine, date.today(), say)  # noqa: DTZ011  any zone will do
-    _fetch_wheels([LOCKS[target] for target in targets if target in LOCKS], machine, say)
+    packages_date = _renew_packages(engine, datetime.now(), say, is_required=renew)  # noqa: DTZ005  any zone will do
+    # The classic builder builds every stage before its target, needed or not.
+    locked = HOST_TARGETS if set(targets) <= set(HOST_TARGETS) else (*HOST_TARGETS, "webapp")
+    _fetch_wheels([f"{target}.lock" for target in locked], machine, say)
+    labels = image_sources.labels_of(image_sources.of_tree(HOME))
+    version_of_tree = labels.pop(image_sources.VERSION_LABEL)
+    if is_update:
+        labels[image_sources.UPDATE_LABEL] = "1"
     tag = engine.environ.get("ROSTERD_VERSION", "dev")
-    version = _version_of_tree() if tag == "dev" else tag
+    version = version_of_tree if tag == "dev" else tag
     revision = engine.environ.get("ROSTERD_REVISION", "")
     build = _build_command(engine, packages_date)
     build += ["--build-arg", f"VERSION={version}", "--build-arg", f"REVISION={revision}"]
     for number, target in enumerate(targets, 1):
         image = IMAGES[target]
         say(f"building {image} ({number} of {len(targets)})")
-        _run(
-            [*build, "--target", target, "--tag", image, "--tag", f"{image}:{tag}", str(HOME)],
-            BUILD_S,
-            say,
-            engine.environ,
-        )
+        options = [f"--tag={image}:{name}" for name in tags or ("latest", tag)]
+        if target in HOST_TARGETS:
+            options += [f"--label={name}={value}" for name, value in labels.items()]
+        _run([*build, "--target", target, *options, str(HOME)], BUILD_S, say, engine.environ)
 
 
 def _build_command(engine: Engine, packages_date: str) -> list[str]:
@@ -101,31 +123,29 @@ def _build_command(engine: Engine, packages_date: str) -> list[str]:
 
 def is_recent(packages_date: str, today: date) -> bool:
     """Yesterday counts, so that midnight does not empty the cache between two builds."""
-    return packages_date in {str(today), str(today - timedelta(days=1))}
+    return packages_date.startswith((str(today), str(today - timedelta(days=1))))
 
 
-def _renew_packages(engine: Engine, today: date, say: Callable[[str], None]) -> str:
+def _renew_packages(engine: Engine, now: datetime, say: Callable[[str], None], *, is_required: bool) -> str:
     """Return the date of the packages to build with. Without a network, those in the cache still give images."""
     label = f'--format={{{{index .Config.Labels "{DATE_LABEL}"}}}}'
     cached = engine.output_of("image", "inspect", label, DATED_IMAGE).strip()
-    if is_recent(cached, today):
+    if is_recent(cached, now.date()) and not is_required:
         return cached
+    # With the time in it, even today's cached packages do not fit.
+    packages_date = f"{now:%Y-%m-%d-%H%M%S}" if is_required else str(now.date())
     say("installing Debian's current packages")
     if not _succeeds(engine.docker("pull", "--quiet", BASE), engine.environ):
         say(f"{BASE} cannot be pulled: upgrading the packages of the present one")
-    dated = ["--target", "base", "--tag", DATED_IMAGE, "--label", f"{DATE_LABEL}={today}", str(HOME)]
+    dated = ["--target", "base", "--tag", DATED_IMAGE, "--label", f"{DATE_LABEL}={packages_date}", str(HOME)]
     try:
-        _run([*_build_command(engine, str(today)), *dated], BUILD_S, say, engine.environ)
+        _run([*_build_command(engine, packages_date), *dated], BUILD_S, say, engine.environ)
     except EngineError as error:
-        if not cached:
+        if is_required or not cached:
             raise
         say(f"{error}\nwarning: the images get the packages of {cached}, without later security updates")
         return cached
-    return str(today)
-
-
-def _version_of_tree() -> str:
-    return str(runpy.run_path(str(HOME / "daemon" / "rosterd" / "__init__.py"))["__version__"])
+    return packages_date
 
 
 def _machine_of_base(engine: Engine) -> str:
@@ -184,7 +204,7 @@ def _web_sources(files: Sequence[Path]) -> list[apt_sources.Source]:
 
 def _fetch_wheels(locks: Sequence[str], machine: str, say: Callable[[str], None]) -> None:
     """Fetch the packages of the lock files that are missing in the folder."""
-    command = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
+    command = [*_pip(), "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
     command += ["--only-binary", ":all:", "--implementation", "cp", "--python-version", PYTHON]
     for tag in ("manylinux_2_28", "manylinux_2_17", "manylinux2014"):
         command += ["--platform", f"{tag}_{machine}"]
@@ -198,6 +218,13 @@ def _fetch_wheels(locks: Sequence[str], machine: str, say: Callable[[str], None]
             except EngineError as error:
                 say(f"the build will fetch them itself: {error}")
                 return
+
+
+def _pip() -> list[str]:
+    """The environments that uv makes have no pip of their own."""
+    if find_spec("pip") is None and shutil.which("pip3"):
+        return ["pip3"]
+    return [sys.executable, "-m", "pip"]
 
 
 def _succeeds(command: Sequence[str], environ: dict[str, str] | None = None) -> bool:
@@ -234,8 +261,18 @@ def _run(
             raise EngineError(f"{' '.join(command[:4])} …: exit code {process.returncode}\n{last_lines(15)}")
 
 
-if __name__ == "__main__":
+def main() -> None:
+    parser = argparse.ArgumentParser(description="Makes the images of the cluster.")
+    parser.add_argument("targets", metavar="TARGET", nargs="*", default=tuple(IMAGES))
+    parser.add_argument("--tag", dest="tags", action="append", default=[], help="instead of the usual tags")
+    parser.add_argument("--renew", action="store_true", help="install Debian's current packages, or fail")
+    parser.add_argument("--no-update", dest="is_update", action="store_false", help="let hosts keep earlier builds")
+    options = vars(parser.parse_args())
     try:
-        make_images(Engine.find("rosterd"), partial(print, flush=True), sys.argv[1:] or tuple(IMAGES))
+        make_images(Engine.find("rosterd"), partial(print, flush=True), **options)
     except EngineError as error:
         sys.exit(f"images: {error}")
+
+
+if __name__ == "__main__":
+    main()

@@ -147,12 +147,13 @@ def _of_release(command: Command) -> Command:
     multiple=True,
     help="After a balancer's loss, open this project too; * for all",
 )
-def setup(*, yes: bool, opened: Sequence[str]) -> None:
+@click.option("--rebuild", is_flag=True, help="Build rosterd's images anew, with Debian's security updates")
+def setup(*, yes: bool, opened: Sequence[str], rebuild: bool) -> None:
     """Make the hosts a cluster, send the settings, and upgrade rosterd.
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
     """
-    cluster.setup(Checkout(_selection()), yes=yes, opened=opened)
+    cluster.setup(Checkout(_selection()), yes=yes, opened=opened, rebuild=rebuild)
 
 
 @app.command(params=_project_options("-f", "--file"))

@@ -12,15 +12,16 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from tools.dist import ROSTERD
+
 TREE: Final = Path(__file__).resolve().parents[2]
-SOURCES: Final = ("LICENSE", "README.md", "compose", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
 BUILD_S: Final = 120.0
 
 
 def copied_tree(directory: Path) -> Path:
     """Copy the sources of the distributions, without files that a run leaves behind."""
-    for name in SOURCES:
+    for name in ROSTERD:
         source, target = TREE / name, directory / name
         target.parent.mkdir(parents=True, exist_ok=True)
         if source.is_dir():

@@ -18,10 +18,8 @@ from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import confirm, say
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.project.checkout import Checkout, Targets
-from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote import images
 from rosterd_ctl.remote.engine import Engine, connect
-from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at, platform_of
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at
 from rosterd_node.hosts import config
 from rosterd_node.tags import NAME
 
@@ -54,7 +52,7 @@ class _Machine:
         return self.member is not None and self.has_balancer and not self.member.settings and not self.is_successor
 
 
-def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = ()) -> None:
+def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = (), rebuild: bool = False) -> None:
     """`opened` are further projects to open after the loss of a balancer."""
     targets = checkout.targets()
     projects = _projects_to_open(targets, opened)
@@ -62,7 +60,9 @@ def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = ()) -> None:
         engines = connect_all(targets.urls, stack)
         machines = _machines(targets, engines)
         local = stack.enter_context(connect(""))
-        wanted = own_images.find_or_build(local, platform_of(list(engines.values())))
+        hosts = {str(machine): machine.engine for machine in machines}
+        with_balancer = [str(machine) for machine in machines if machine.has_balancer]
+        supply = own_images.survey(local, hosts, with_balancer, rebuild=rebuild)
         balancers = [each.member for each in machines if each.member and each.member.settings]
         files = settings.read_folder(checkout.folder / settings.LOCAL)
         successor = next((machine.member for machine in machines if machine.is_successor), None)
@@ -74,10 +74,8 @@ def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = ()) -> None:
             openings = list(_openings(balancers, edit, projects))
         if opened and not openings:
             say(f"note: no balancer on these hosts has closed {', '.join(opened)}")
-        confirm([*edit.overwritten(), *openings, *_questions(machines, wanted)], yes=yes)
-        for name, image in wanted.items():
-            receivers = {str(each): each.engine for each in machines if name in each.images}
-            images.send(local, image["Id"], receivers, _SENT[name], name)
+        confirm([*edit.overwritten(), *openings, *_questions(machines), *supply.questions()], yes=yes)
+        own_images.send(local, own_images.build(local, supply), hosts, _SENT)
         for machine in (each for each in machines if each.has_balancer):
             settings.check(machine.engine, _SENT[BALANCER_IMAGE], edit.result_on(machine.member))
         for machine in sorted(
@@ -115,16 +113,10 @@ def _members(machines: Sequence[_Machine]) -> list[Host]:
     return [each.member for each in machines if each.member]
 
 
-def _questions(machines: Sequence[_Machine], wanted: Mapping[str, Document]) -> Iterator[str]:
+def _questions(machines: Sequence[_Machine]) -> Iterator[str]:
     for machine in machines:
         if machine.must_rejoin:
             yield f"{machine} leaves the cluster for a moment, to join it again with a balancer"
-        for name in machine.images:  # a container has the name of its image
-            container = machine.engine.container(name)
-            running = machine.engine.image(container["Image"]) if container else None
-            if running and own_images.is_downgrade(running, wanted[name]):
-                before, after = own_images.title(running), own_images.title(wanted[name])
-                yield f"{name} on {machine} goes back from {before} to {after}"
 
 
 def _projects_to_open(targets: Targets, opened: Sequence[str]) -> set[str]:
@@ -219,9 +211,7 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
     """Run `rosterd-host` with the user's input and output. A new host first gets the images and the settings."""
     if arguments[0] in ("init", "join", "restore") and "--help" not in arguments and not engine.container(AGENT):
         with connect("") as local:
-            for name, image in own_images.find_or_build(local, engine.platform).items():
-                if not engine.image(name):
-                    images.send(local, image["Id"], {"the host": engine}, name, name)
+            own_images.equip(local, engine)
         if "--settings" not in arguments:
             settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
             arguments = [*arguments, "--settings", settings.ON_HOST]
