@@ -23,7 +23,7 @@ $(suites):
 	@compose/setup $(level)
 	@.venv/bin/python -m pytest $(if $(paths),-o testpaths='$(paths)') $(options) $(T)
 
-usual := demo test unit lint docs images deb clean help-all
+usual := demo logs test unit lint docs images deb clean help-all
 # Lists the targets whose names match a pattern, each with the text after its `##`.
 list = @awk -F ':.*\#\# ' '/^($(1)):.*\#\# / {printf "  make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
@@ -48,7 +48,7 @@ unit: options = --forks=3
 scenarios: ## Run the slow tests of the whole daemon: edits, routes, drains, crashes, certificates, key rotation
 scenarios: options = -n 6 --dist loadfile $(S)
 
-examples: ## Run each documented command, the examples and the demo, as a reader does
+examples: ## Run the examples, the demo, and the manual's commands for a local cluster, as a reader does
 examples: options = -n 4 --dist loadfile $(X)
 
 packaging: ## Test set-up, packages and upgrades, which make virtual environments
