@@ -33,6 +33,8 @@ FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 """What any call to an engine may raise."""
 
 TIMEOUT_S: Final = 120
+LOAD_TIMEOUT_S: Final = 3600
+"""An engine is silent while it unpacks an image."""
 _WHERE: Final = "Rosterctl-Host"
 
 
@@ -42,6 +44,8 @@ class _Client(docker.APIClient):
     where = ""
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # noqa: ANN401
+        if "/images/load" in request.path_url:
+            options["timeout"] = LOAD_TIMEOUT_S
         try:
             response = super().send(request, **options)
         except OSError as error:
@@ -120,8 +124,21 @@ class Engine:
         return Program(["docker", "run", "--interactive", *arguments], self.environ, end_within_s)
 
     def save(self, image: str, file: IO[bytes]) -> None:
-        if subprocess.call(["docker", "save", image], env=self.environ, stdout=file):
-            raise CtlError(f"`docker save` has failed: see that {tempfile.gettempdir()} has room for an image")
+        """The containerd store has to be told the platform of a pulled image. A client before 28 lacks that option."""
+        found = self.inspect_image(image)
+        platform = "/".join(found[key] for key in ("Os", "Architecture", "Variant") if found.get(key))
+        attempts = [[f"--platform={platform}"], []] if "Descriptor" in found else [[]]
+        for options in attempts:
+            os.lseek(file.fileno(), 0, os.SEEK_SET)
+            file.truncate(0)
+            command = ["docker", "save", *options, image]
+            done = subprocess.run(command, env=self.environ, stdout=file, stderr=subprocess.PIPE, check=False)
+            if done.returncode == 0:
+                return
+        raise CtlError(
+            f"`docker save` has failed: {done.stderr.decode(errors='replace').strip()}\nIt needs room in "
+            f"{tempfile.gettempdir()}, and with the containerd store Docker 28 for another processor's image"
+        )
 
     @contextlib.contextmanager
     def mounted(self, image: str, folder: str) -> Iterator[str]:
@@ -140,6 +157,7 @@ def connect(url: str) -> Iterator[Engine]:
     """Connect to a URL, to a context by its name, or without either to the engine that `docker` uses."""
     with contextlib.ExitStack() as stack:
         environ = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
+        environ.pop("DOCKER_DEFAULT_PLATFORM", None)  # a host runs images for its own processor
         environ |= {"DOCKER_HOST": url} if "://" in url else _variables_of_context(url)
         if environ["DOCKER_HOST"].startswith("ssh://"):
             environ["DOCKER_HOST"] = f"unix://{stack.enter_context(ssh.engine_socket(environ['DOCKER_HOST']))}"
