@@ -5,18 +5,40 @@ from __future__ import annotations
 import contextlib
 import signal
 import sys
-from collections.abc import Callable, Sequence
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
 
 import click
 
 from rosterd_ctl.errors import Refused
 
 _INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_FIRST_PROGRESS_S = 3.0
+_NEXT_PROGRESS_S = 10.0
 
 
 def say(text: str) -> None:
     with contextlib.suppress(OSError):  # the terminal may be gone, and an undo has to go on
         sys.stderr.write(f"{harmless(text)}\n")
+
+
+@contextlib.contextmanager
+def waiting(activity: str) -> Iterator[None]:
+    """Say what is going on, if that takes long."""
+    ended, began_at = threading.Event(), time.monotonic()
+
+    def report() -> None:
+        pause_s = _FIRST_PROGRESS_S
+        while not ended.wait(pause_s):
+            say(f"{activity}: {time.monotonic() - began_at:.0f} s")
+            pause_s = _NEXT_PROGRESS_S
+
+    threading.Thread(target=report, daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()
 
 
 def print_table(rows: Sequence[Sequence[str]]) -> None:
@@ -30,11 +52,14 @@ def harmless(text: str) -> str:
     return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)
 
 
-def confirm(changes: Sequence[str], *, yes: bool) -> None:
-    """Return if the user agrees to these changes. Raises Refused."""
+def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = ()) -> None:
+    """Return if the user agrees to these changes. `doubts` are a question only at a terminal. Raises Refused."""
+    for doubt in doubts:
+        say(f"warning: {doubt}")
     for change in changes:
         say(f"attention: {change}")
-    if yes or not changes:
+    has_question = changes or (doubts and sys.stdin.isatty())
+    if yes or not has_question:
         return
     if not sys.stdin.isatty():
         raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")

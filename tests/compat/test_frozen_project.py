@@ -9,13 +9,14 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.release.history import Outcome
 from rosterd_ctl.release.plan import Action, Request, plan_of
 from rosterd_ctl.release.stored import history_in, text_of
 from rosterd_ctl.release.survey import survey
-from rosterd_ctl.remote import images
+from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import member_at
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, frozen_engine
@@ -64,7 +65,9 @@ def request_of(checkout, engines, named=()):
     reported = json.loads((RECORD / "compose.json").read_text(encoding="utf-8").replace(CHECKOUT, str(checkout)))
     config = reported["resolved"]
     with connect(engines["laptop"]) as local:
-        prepared, _ = images.prepare(local, config, local.platform)
+        prepared, _ = local_images.prepare(
+            local, Checkout(Selection([checkout / "compose.yaml"])), config, local.platform
+        )
     sources = Sources(config, reported["written"], {}.__getitem__)
     return Request(project_of(config, prepared, sources.mounts), list(HOSTS), named)
 

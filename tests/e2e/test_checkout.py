@@ -1,5 +1,6 @@
 """How `rosterctl` reads a project through the real Compose. No host is needed."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -69,3 +70,47 @@ def test_development_settings_and_slips_are_refused(file, text, cause):
     Path(file).write_text(text)
     with pytest.raises(Refused, match=cause):
         Checkout(Selection()).read()
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "place"),
+    [
+        (".env", "# the key\nKEY=top$hush", ".env, line 2"),
+        (".env", "KEY=top${hush", ".env"),
+        (".env", "KEY=top${hush?}", ".env"),
+        (".env", 'KEY="tophush', ".env: line"),
+        (".env", "KEY=top\nhush!", ".env: line 2"),
+        ("compose.yaml", PROJECT.replace("OPTIONAL", "A=top$hush"), "compose.yaml, line 8"),
+        ("compose.yaml", PROJECT.replace("OPTIONAL", "'A=top${hush'"), "services.web.environment"),
+        ("compose.yaml", PROJECT.replace("OPTIONAL", "A=top$hush") + "    slip: 1", "slip"),
+        ("compose.yaml", PROJECT + "    env_file: web.env", "web.env, line 1"),
+    ],
+    ids=range(9),
+)
+def test_refusal_has_the_place_and_no_part_of_a_value(file, text, place):
+    Path("web.env").write_text("A=$hush\n")
+    Path(file).write_text(text)
+    with pytest.raises(Refused, match=place) as refusal:
+        Checkout(Selection()).read()
+    assert "hush" not in str(refusal.value)
+
+
+def test_variables_may_come_from_a_pipe():
+    reading, writing = os.pipe()
+    os.write(writing, b"KEY=piped\n")
+    os.close(writing)
+    checkout = Checkout(Selection(env_files=[Path(f"/dev/fd/{reading}")]))
+    os.close(reading)
+    _, config, _ = checkout.read()
+    assert config["services"]["web"]["environment"]["KEY"] == checkout.variable("KEY") == "piped"
+
+
+@pytest.mark.parametrize(
+    ("file", "variables"), [("compose.override.yaml", ""), ("more.yaml", "COMPOSE_FILE=compose.yaml:more.yaml")]
+)
+def test_ssh_key_of_a_build_is_read_with_the_files_that_compose_implies(file, variables):
+    Path("compose.yaml").write_text("services: {web: {build: {context: ., ssh: [git=./key]}}}")
+    Path(file).write_text("services: {web: {build: {target: live}}}")
+    Path(".env").write_text(variables)
+    _, config, _ = Checkout(Selection()).read()
+    assert config["services"]["web"]["build"]["target"] == "live"

@@ -8,7 +8,8 @@ import os
 import re
 import socket
 import subprocess
-from collections.abc import Collection, Iterator, Sequence
+import sys
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
@@ -18,16 +19,19 @@ import yaml
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel, run
-from rosterd_ctl.project import compose
+from rosterd_ctl.project import complaints, compose
+from rosterd_ctl.project.builds import SCALED_TO_ZERO, Build
+from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
 
 _FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDES: Final = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
+"""Without -f, Compose adds the first of these that exists."""
 _CHOICES: Final = {"kind": (APP, *Kind), "snapshot": ("true", "false")}
 _SERVICE_KEYS: Final = ("hosts", *_CHOICES)
-_UNSET: Final = re.compile(r'The \\?"(\w+)\\?" variable is not set')
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +74,8 @@ class Checkout:
         self.folder = self._files[0].parent if self._files else Path.cwd()
         if missing := [each for each in self._files if not each.is_file()]:
             raise Refused(f"{missing[0]} is no file: give -f the path of a Compose file")
+        self._env_files = EnvFiles(selection.env_files)
+        self._unset: list[str] = []
 
     @property
     def has_project(self) -> bool:
@@ -93,41 +99,70 @@ class Checkout:
         if not self.has_project:
             raise Refused("there is no Compose file here: go to the project's folder, or give -f")
         resolved, unresolved = in_parallel(self._config, (["--format=json"], ["--no-path-resolution"]))
-        config, written = compose.document_in(resolved.stdout), _texts_in(unresolved.stdout)
+        written = _texts_in(_output_of(unresolved))
+        config = self._resolved(resolved, written)
+        self._unset = complaints.unset_in(resolved.stderr)
         targets = self._targets_in(written)
         for name, service in list(config["services"].items()):
             service[EXTENSION] = written["services"][name].get(EXTENSION, {})  # Compose's JSON lacks it
             if 0 in (service.get("scale"), service.get("deploy", {}).get("replicas")):
-                del config["services"][name]
+                config.setdefault(SCALED_TO_ZERO, {})[name] = config["services"].pop(name)
         if targets.urls != [OWN_ENGINE]:
-            problems = [*self._unasked_files(), *_unset_variables(resolved.stderr)]
+            problems = [*self._unasked_files(), *self._unset_variables()]
             if problems:
                 raise Refused("\n".join(problems))
         return targets, config, written
 
     def inactive_services(self) -> set[str]:
         """Return the services whose profile is not on."""
-        every = self._config(["--services"], ["--profile=*"]).stdout.split()
-        return set(every) - set(self._config(["--services"]).stdout.split())
+        every = _output_of(self._config(["--services"], ["--profile=*"])).split()
+        return set(every) - set(_output_of(self._config(["--services"])).split())
 
     def config_hashes(self) -> dict[str, str]:
-        return dict(line.split() for line in self._config(["--hash=*"]).stdout.splitlines())
+        return dict(line.split() for line in _output_of(self._config(["--hash=*"])).splitlines())
 
     def variable(self, name: str) -> str:
+        """Return the variable of a secret or a config."""
+        value = self.lookup(name)
+        if value is None:
+            raise Refused(f"a secret or config comes from the variable {name}, which is not set: set it")
+        return value
+
+    def lookup(self, name: str) -> str | None:
         """Return a variable as Compose sees it, whichever file sets it."""
         probe = f'{{"services": {{}}, "x-value": "${{{name}?}}"}}'
-        env_files = [f"--env-file={each.absolute()}" for each in self._selection.env_files]
-        command = ["docker", "compose", *env_files, "--project-name=probe", "--file=-", "config", "--format=json"]
-        done = run(command, text=probe, folder=self.folder)
-        if done.returncode:
-            raise Refused(f"a secret or config comes from the variable {name}, which is not set: set it")
-        return str(compose.document_in(done.stdout)["x-value"])
+        with self._env_files.options() as env_files:
+            command = ["docker", "compose", *env_files, "--project-name=probe", "--file=-", "config", "--format=json"]
+            done = run(command, text=probe, folder=self.folder)
+        return None if done.returncode else str(compose.document_in(done.stdout)["x-value"])
+
+    def build(self, due: Sequence[Build], every: Collection[Build], variables: Mapping[str, str]) -> bool:
+        """Build from the user's own files, and show the progress. Return whether that has worked."""
+        resets = "build: {tags: !reset null, platforms: !reset null}"
+        keys = {build.service: f'image: "{build.tag}", platform: "{build.platform}", {resets}' for build in every}
+        with self._compose(has_override=True) as (command, environ):
+            command += ["build", *(build.service for build in due)]
+            environ |= {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **self._silenced(), **variables}
+            override = _overriding(keys).encode()
+            done = subprocess.run(command, input=override, env=environ, cwd=self.folder, stdout=sys.stderr, check=False)
+        return done.returncode == 0
 
     def person(self) -> str:
         return self._git("config", "user.name") or f"{getpass.getuser()}@{socket.gethostname()}"
 
     def commit(self) -> str:
         return self._git("describe", "--always", "--dirty", "--exclude=*")
+
+    def lacks(self, described: str) -> bool:
+        """Return whether an earlier result of `commit` is surely not in this checkout's history."""
+        commit = described.removesuffix("-dirty")
+        if not re.fullmatch(r"[0-9a-f]{4,}", commit):
+            return False
+        common = self._git("merge-base", commit, "HEAD")
+        if common:
+            return not common.startswith(commit)
+        # It has not been fetched, unless a shallow clone has only left it out.
+        return self._git("rev-parse", "--is-shallow-repository") == "false"
 
     def _git(self, *arguments: str) -> str:
         try:
@@ -136,24 +171,73 @@ class Checkout:
             return ""
 
     def _as_written(self, *options: str) -> Document:
-        return _texts_in(self._config(["--no-path-resolution", *options]).stdout)
+        return _texts_in(_output_of(self._config(["--no-path-resolution", *options])))
 
-    def _config(self, options: Sequence[str], of_compose: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
-        chosen = self._selection
-        command = ["docker", "compose", *of_compose]
-        command += (f"--file={each.absolute()}" for each in chosen.files)
-        command += (f"--env-file={each.absolute()}" for each in chosen.env_files)
-        command += (f"--profile={each}" for each in chosen.profiles)
+    def _resolved(self, printed: subprocess.CompletedProcess[str], written: Document) -> Document:
+        """Compose fails to print a `build.ssh` with a path as JSON, so that key then comes from its YAML."""
+        builds = {name: service.get("build", {}) for name, service in written.get("services", {}).items()}
+        keys = {name: build["ssh"] for name, build in builds.items() if "ssh" in build}
+        if printed.returncode == 0 or not keys:
+            return compose.document_in(_output_of(printed))
+        without_keys = _overriding(dict.fromkeys(keys, "build: {ssh: !reset null}"))
+        config = compose.document_in(_output_of(self._config(["--format=json"], override=without_keys)))
+        for name, ssh in keys.items():
+            config["services"][name]["build"]["ssh"] = sorted(ssh)
+        return config
+
+    def _config(
+        self, options: Sequence[str], of_compose: Sequence[str] = (), override: str = ""
+    ) -> subprocess.CompletedProcess[str]:
+        with self._compose(has_override=bool(override)) as (command, environ):
+            if "--no-path-resolution" in options:
+                environ |= {"PWD": "."}  # `${PWD}/data` differs between checkouts just as `./data` does
+            return run([*command, *of_compose, "config", *options], environ, override, self.folder)
+
+    @contextlib.contextmanager
+    def _compose(self, *, has_override: bool) -> Iterator[tuple[list[str], dict[str, str]]]:
+        """Yield the command and the variables that select the project. An override is read from the input."""
+        chosen, environ = self._selection, os.environ | {"PWD": str(self.folder)}
+        command = ["docker", "compose"]
+        command += (f"--file={file.absolute()}" for file in chosen.files)
+        command += (f"--profile={profile}" for profile in chosen.profiles)
         if chosen.name:
             command.append(f"--project-name={chosen.name}")
-        # `${PWD}/data` differs between checkouts just as `./data` does.
-        here = "." if "--no-path-resolution" in options else str(self.folder)
-        done = run([*command, "config", *options], os.environ | {"PWD": here}, folder=self.folder)
-        if done.returncode == 0:
-            return done
-        if re.search(r"unknown (flag|command)|not a docker command", done.stderr):
-            raise Refused("rosterctl needs `docker compose` 2.24 or later on this machine: install or upgrade it")
-        raise Refused(f"Compose cannot read the project: {done.stderr.strip()}")
+        if has_override and chosen.files:
+            command.append("--file=-")
+        elif has_override:
+            environ |= {"COMPOSE_FILE": "\n".join([*self._implied_files(), "-"]), "COMPOSE_PATH_SEPARATOR": "\n"}
+        with self._env_files.options() as env_files:
+            yield [*command, *env_files], environ
+
+    def _implied_files(self) -> list[str]:
+        """Return the files that Compose reads without -f."""
+        texts = map(self._env_files.text_of, self._variable_files())
+        may_be_listed = {"COMPOSE_FILE", "COMPOSE_ENV_FILES"} & os.environ.keys() or "COMPOSE_FILE" in "".join(texts)
+        if may_be_listed and (listed := self.lookup("COMPOSE_FILE")):
+            return listed.split(self.lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+        overrides = [name for name in _OVERRIDES if (self.folder / name).exists()]
+        return [self._files[0].name, *overrides[:1]]
+
+    def _variable_files(self) -> list[Path]:
+        return self._env_files.paths or [self.folder / ".env"]
+
+    def _template(self) -> str:
+        """Return the project before its variables are filled in. Older versions of Compose cannot always print that."""
+        return self._config(["--no-interpolate"]).stdout + "".join(map(self._env_files.text_of, self._files))
+
+    def _unset_variables(self) -> list[str]:
+        if not self._unset:
+            return []
+        template = self._template()
+        of_services = map(Path, re.findall(r"(?m)^ +- path: (/.*)\n +required:", template))
+        paths = [*self._variable_files(), *self._files, *of_services]
+        files = {str(path): self._env_files.text_of(path) for path in paths}
+        return list(dict.fromkeys(complaints.of_unset(name, template, files) for name in self._unset))
+
+    def _silenced(self) -> dict[str, str]:
+        """Return the variables that keep Compose from warning about the tail of a password."""
+        template = self._template() if self._unset else ""
+        return {name: "" for name in self._unset if not complaints.is_surely_variable(name, template)}
 
     def _targets_in(self, written: Document) -> Targets:
         own = _extension(written, "", ("hosts", "balancers", "addresses"))
@@ -189,7 +273,7 @@ class Checkout:
             return
         if self._is_set_unasked("COMPOSE_FILE"):
             yield "COMPOSE_FILE may be meant for development: name the files to release with -f"
-        for name in (each.replace(".", ".override.") for each in _FILES):
+        for name in _OVERRIDES:
             if self._files and (self.folder / name).exists():
                 yield f"{name} may be meant for development: give `-f {self._files[0].name}`, or name both files"
 
@@ -216,9 +300,17 @@ def _texts_in(content: str | bytes) -> Document:
         raise Refused("cannot find `name:` in the Compose file: name the project with -p") from None
 
 
-def _unset_variables(warnings: str) -> Iterator[str]:
-    for name in sorted(set(_UNSET.findall(warnings))):
-        yield f"the variable {name} is not set: set it, name its file with --env-file, or write ${{{name}:-DEFAULT}}"
+def _overriding(services: Mapping[str, str]) -> str:
+    """Return a Compose file with these keys for each service. It is YAML, since JSON has no `!reset`."""
+    return "services:\n" + "".join(f'  "{name}": {{{keys}}}\n' for name, keys in services.items())
+
+
+def _output_of(done: subprocess.CompletedProcess[str]) -> str:
+    if done.returncode == 0:
+        return done.stdout
+    if re.search(r"unknown (flag|command)|not a docker command", done.stderr):
+        raise Refused("rosterctl needs `docker compose` 2.24 or later on this machine: install or upgrade it")
+    raise Refused(f"Compose cannot read the project: {complaints.error_in(done.stderr)}")
 
 
 def _extension(section: Document, where: str, keys: Collection[str]) -> Document:

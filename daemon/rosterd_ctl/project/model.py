@@ -84,6 +84,8 @@ class Image:
     """By this project, so that no other one relies on its name."""
     upstreams: frozenset[str] = field(default=frozenset(), compare=False)
     """As for a mount."""
+    date: str = field(default="", compare=False)
+    """When it was built. It is not stored."""
 
     def __str__(self) -> str:
         return f"{self.name.partition('@')[0]}@{self.fingerprint[:8]}"

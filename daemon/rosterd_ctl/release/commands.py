@@ -11,9 +11,10 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Targets
 from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release.history import History
 from rosterd_ctl.release.plan import Request
 from rosterd_ctl.release.releaser import Options, Releaser
-from rosterd_ctl.remote import images
+from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import members, platform_of
 
@@ -28,10 +29,11 @@ def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
         releaser = _releaser(checkout, targets, options, stack)
         supplies = releaser.supplies
         engines = [host.engine for host in releaser.hosts if host.url in (*targets.hosts, *targets.others)]
-        built, supplies.built = images.prepare(supplies.local(), config, platform_of(engines))
+        built, supplies.built = local_images.prepare(supplies.local(), checkout, config, platform_of(engines))
         supplies.archives.update(sources.archives)
         releaser.open()
         request = Request(project_of(config, built, sources.mounts), targets.hosts, named)
+        request = replace(request, doubts=_doubts(checkout, releaser.seen.history))
         containers = [container for state in releaser.seen.states for container in state.containers]
         if any(container.service not in config["services"] for container in containers):
             request = replace(request, inactive=checkout.inactive_services())
@@ -43,6 +45,17 @@ def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
 def rollback(checkout: Checkout, number: int | None, options: Options) -> None:
     with contextlib.ExitStack() as stack:
         _releaser(checkout, checkout.targets(), options, stack).roll_back(number)
+
+
+def _doubts(checkout: Checkout, history: History) -> list[str]:
+    if not history.standing or not checkout.lacks(history.standing[-1].commit):
+        return []
+    running = history.standing[-1]
+    doubt = (
+        f"this checkout lacks the commit {running.commit} of release {running.number}, by {running.person}, "
+        "so this deploy may take its changes back: pull or merge that commit"
+    )
+    return [doubt]
 
 
 def _releaser(checkout: Checkout, targets: Targets, options: Options, stack: contextlib.ExitStack) -> Releaser:

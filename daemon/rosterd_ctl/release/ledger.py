@@ -56,6 +56,7 @@ class Data:
 
     sources: dict[str, str]
     image: str = ""
+    image_date: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +103,8 @@ def _with_data_in_use(recorded: dict[str, Data], host: HostState) -> dict[str, D
         if container.is_running and not is_foreign:
             mounts = (mount for mount in container.mounts.values() if mount.holds_data)
             sources = {mount.target: mount.source for mount in mounts if mount.source not in host.untouched}
-            data[container.service] = Data(sources, host.fingerprints.get(container.image_id, ""))
+            image = host.fingerprints.get(container.image_id, "")
+            data[container.service] = Data(sources, image, host.image_dates.get(image, ""))
     return data
 
 

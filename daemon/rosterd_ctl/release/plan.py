@@ -15,6 +15,7 @@ from rosterd_ctl.release import checks, notes
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History
+from rosterd_ctl.release.image_changes import image_changes, lines_of
 from rosterd_ctl.release.placement import place
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -64,6 +65,8 @@ class Request:
     """Services of the file that are left alone, since their profile is not on."""
     config_hashes: Mapping[str, str] = field(default_factory=dict)
     """What plain Compose would label each service's containers with."""
+    doubts: Sequence[str] = ()
+    """About the checkout. They stop no script."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +80,8 @@ class Plan:
     left: Mapping[str, str]
     behind: Sequence[str]
     """Those of them that differ from the file."""
+    images: Sequence[str]
+    """A line for each change of image."""
     notes: Sequence[str]
     questions: Sequence[str]
 
@@ -178,6 +183,8 @@ class _Planner:
         untouched = [service for service in self._services.values() if service not in created]
         outdated = [service for service in untouched if not self._is_current(service)]
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
+        changes = image_changes(created, self._hosts, self._history)
+        downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
         return Plan(
             wanted=self._wanted,
             result=self._result(outdated, removed),
@@ -185,8 +192,9 @@ class _Planner:
             removed=removed,
             left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
+            images=list(lines_of(changes)),
             notes=list(dict.fromkeys(self._notes(created))),
-            questions=list(dict.fromkeys(self._questions(created, removed))),
+            questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
         )
 
     def _result(self, outdated: Sequence[Service], removed: Sequence[str]) -> Project:

@@ -104,7 +104,7 @@ class Releaser:
             self._confirm_running(plan, request, before)
             return
         self.supplies.require(plan.wanted, plan.created)
-        confirm(plan.questions, yes=options.yes or options.is_dry_run)
+        confirm(plan.questions, yes=options.yes or options.is_dry_run, doubts=request.doubts)
         if options.is_dry_run:
             return
         migrations = [step.service.name for step in plan.steps if step.action is Action.MIGRATE]
@@ -196,6 +196,8 @@ class Releaser:
 
     def _show(self, plan: Plan, served: Serving) -> None:
         print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
+        for line in plan.images:
+            say(line)
         retired = retired_on([*self.hosts, *self._returned], self._project, self.seen.ledger)
         notes = [*plan.notes, *(of_retired(container, host.name) for host, container in retired)]
         notes += plan.ended_drains(served)

@@ -17,7 +17,7 @@ from rosterd_ctl.release.ledger import Ledger, ledger_in, merged
 from rosterd_ctl.release.stored import history_in
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.images import fingerprint_of
+from rosterd_ctl.remote.images import date_of, fingerprint_of
 from rosterd_ctl.remote.running import PROJECT, ROOT, Container, HostState, environment_in, folder_of, neighbour_in
 from rosterd_node.registrar.guard import HISTORY, LEDGER
 
@@ -85,6 +85,7 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
         neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
         fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
         image_environments={image_id: environment_in(image) for image_id, image in images.items()},
+        image_dates={fingerprint_of(image): date_of(image) for image in images.values()},
         volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
         networks={network["Name"]: network for network in engine.api.networks()},
         untouched=untouched,
@@ -103,6 +104,7 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
         containers=_unretired(state.containers, ledger),
         data={service: data.sources for service, data in recorded.items()},
         data_images={service: data.image for service, data in recorded.items() if data.image},
+        image_dates={data.image: data.image_date for data in recorded.values()} | dict(state.image_dates),
         missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
     )
 

@@ -101,6 +101,8 @@ class HostState:
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     image_environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """These two are by the ids of the containers' images."""
+    image_dates: Mapping[str, str] = field(default_factory=dict)
+    """When those and the `data_images` were built, by fingerprint."""
     volumes: Mapping[str, Document] = field(default_factory=dict)
     networks: Mapping[str, Document] = field(default_factory=dict)
     untouched: frozenset[str] = frozenset()

@@ -1,0 +1,173 @@
+"""Builds or pulls the images of a project on this machine, for the hosts' processor."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import posixpath
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from rosterd_ctl.console import say
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import run
+from rosterd_ctl.project import compose
+from rosterd_ctl.project.builds import BUILDS, Build, Builds, image_of
+from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.project.model import Document, Image
+from rosterd_ctl.project.upstreams import upstreams_in
+from rosterd_ctl.remote.engine import Engine, files_in
+from rosterd_ctl.remote.images import date_of, fingerprint_of, is_for, labels_of, opened
+from rosterd_node.registrar.containers import exposed_ports
+
+ASIDE: Final = "rosterd.invalid/aside"
+"""Keeps an image of the user while a build borrows its name."""
+
+
+def prepare(
+    local: Engine, checkout: Checkout, config: Document, platform: str
+) -> tuple[dict[str, Image], dict[str, str]]:
+    """Return the image of each service, and the local id for each fingerprint. Raises Refused."""
+    services, builds = config["services"], Builds(config, platform)
+    names = {service: image_of(config, service) for service in services}
+    references = {name: build.tag for name, build in builds.of_image.items()}
+    for service, name in names.items():
+        if name not in references:
+            references[name] = _fetch(local, config, service, platform)
+    _build(local, checkout, config, builds)
+
+    built = {name for service, name in names.items() if "build" in services[service]}
+    images, ids = {}, {}
+    for service, name in names.items():
+        inspected = local.inspect_image(references[name])
+        images[service] = _image(
+            name, inspected, _upstreams(local, inspected, services[service]), is_built=name in built
+        )
+        ids[images[service].fingerprint] = inspected["Id"]
+    return images, ids
+
+
+# --- building ----------------------------------------------------------------------------------------------------
+
+
+def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) -> None:
+    """A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile."""
+    with contextlib.ExitStack() as names:
+        for due in builds.rounds:
+            if not checkout.build(due, builds.of_service.values(), _secrets(checkout, config, due)):
+                raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
+            for name in builds.bases:
+                if builds.of_image[name] in due:
+                    names.enter_context(_borrowed(local, name))
+                    local.tag(builds.of_image[name].tag, name)
+
+
+def _secrets(checkout: Checkout, config: Document, builds: Sequence[Build]) -> dict[str, str]:
+    """Return the variables that are secrets of these builds. Compose would pass a missing one as empty, silently."""
+    variables = {}
+    for secret in sorted({use["source"] for build in builds for use in build.options.get("secrets", ())}):
+        name = config["secrets"][secret].get("environment")
+        if name is None:
+            continue
+        if (value := checkout.lookup(name)) is None:
+            say(f"warning: the build secret {secret} is empty: set {name}, or name its file with --env-file")
+        else:
+            variables[name] = value
+    return variables
+
+
+@contextlib.contextmanager
+def _borrowed(local: Engine, name: str) -> Iterator[None]:
+    """Give a name back to the image that has it now."""
+    aside = f"{ASIDE}:{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+    is_taken = local.image(name) is not None
+    if is_taken:
+        local.tag(name, aside)
+    try:
+        yield
+    finally:
+        if is_taken:
+            local.tag(aside, name)
+        local.untag(aside if is_taken else name)
+
+
+def _advice_on_buildx() -> str:
+    if run(["docker", "buildx", "version"]).returncode == 0:
+        return ""
+    return (
+        ". This machine lacks `docker buildx`: install it if the build is for another processor, "
+        "or has dockerfile_inline, secrets, ssh, additional_contexts or `RUN --mount`"
+    )
+
+
+# --- pulling -----------------------------------------------------------------------------------------------------
+
+
+def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
+    """Pull the image of a service if need be, and return a reference to it."""
+    written = config["services"][service]
+    name, policy, platform = (
+        str(written.get("image", "")),
+        written.get("pull_policy"),
+        written.get("platform", platform),
+    )
+    if not name:
+        raise Refused(f"{service} has neither `image` nor `build`: put it into a profile that is not released")
+    if local.image(name) is None or policy == "always":
+        pull = ["docker", "pull", f"--platform={platform}", "--", name]
+        if policy == "never" or subprocess.call(pull, stdout=sys.stderr):
+            raise Refused(f"this machine has no image {name}, and cannot pull it: build it here, or run `docker login`")
+    if is_for(local.inspect_image(name), platform):
+        return name
+    tag = f"{BUILDS}:{config['name']}.{service}"
+    _copy_for(local, name, platform, tag)
+    return tag
+
+
+def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
+    """Get an image that this machine has for another processor, and leave the user that one."""
+    with contextlib.ExitStack() as stack:
+        if "@" not in name:
+            stack.enter_context(_borrowed(local, name))  # the classic builder pulls over it
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+        Path(folder, "Dockerfile").write_text(f"FROM {name}\n", "utf-8")
+        try:
+            compose.build({"name": "copy", "services": {"copy": {"build": folder, "platform": platform, "image": tag}}})
+        except Refused:
+            raise Refused(
+                f"this machine has {name} for another processor, and cannot get it for {platform}: "
+                f"build or pull it with `--platform {platform}`{_advice_on_buildx()}"
+            ) from None
+
+
+# --- describing --------------------------------------------------------------------------------------------------
+
+
+def _image(name: str, inspected: Document, upstreams: frozenset[str], *, is_built: bool) -> Image:
+    volumes = (inspected["Config"] or {}).get("Volumes") or ()
+    return Image(
+        name=name,
+        fingerprint=fingerprint_of(inspected),
+        ports=exposed_ports(inspected),
+        volumes=tuple(sorted(map(posixpath.normpath, volumes))),
+        labels=labels_of(inspected),
+        is_built=is_built,
+        upstreams=upstreams,
+        date=date_of(inspected),
+    )
+
+
+def _upstreams(local: Engine, inspected: Document, service: Document) -> frozenset[str]:
+    """Read the configuration that is built into the image of a service, if that service runs nginx."""
+    config = inspected["Config"] or {}
+    command = [*(service.get("entrypoint") or ()), *(service.get("command") or ())]
+    of_image = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    if not any("nginx" in word.lower() for word in command or of_image):
+        return frozenset()
+    with opened(local, inspected["Id"]) as container:
+        archive = local.archive(container, "/etc/nginx")
+    return frozenset(upstreams_in(files_in(archive).values()) if archive else ())

@@ -1,0 +1,72 @@
+"""How `rosterctl` builds, with the real Compose and the machine's engine. No host is needed."""
+
+import secrets
+from pathlib import Path
+
+import pytest
+
+from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Selection
+from rosterd_ctl.remote.engine import connect
+from rosterd_ctl.remote.images import opened
+from rosterd_ctl.remote.local_images import prepare
+from testbed.containers.hosts import run
+from testbed.containers.lab import needs_lab
+from testbed.containers.programs import compose_of_debian_13
+
+pytestmark = [needs_lab, pytest.mark.usefixtures("engine")]
+
+NAME = f"build-{secrets.token_hex(4)}"
+
+
+@pytest.fixture
+def local(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with connect(OWN_ENGINE) as engine:
+        yield engine
+        for tag in [tag for image in engine.api.images() for tag in image["RepoTags"] or () if NAME in tag]:
+            engine.untag(tag)
+
+
+def built_file(local, path):
+    checkout = Checkout(Selection(name=NAME))
+    _, config, _ = checkout.read()
+    images, ids = prepare(local, checkout, config, local.platform)
+    with opened(local, ids[images["app"].fingerprint]) as container:
+        return local.read(container, path)
+
+
+def test_base_is_built_first_and_the_users_names_stay(local, capfd):
+    Path("compose.yaml").write_text(f"""services:
+      app: {{build: {{context: ., tags: [{NAME}-extra]}}}}
+      base: {{build: {{context: ., dockerfile: base}}, scale: 0}}
+    """)
+    Path("base").write_text("FROM scratch\nCOPY version /\n")
+    Path("Dockerfile").write_text(f"FROM {NAME}-base\nCMD app\n")
+    Path("version").write_text("old")
+    run("docker", "compose", "-p", NAME, "build", "base")
+    stale = local.image(f"{NAME}-base")["Id"]
+    Path("version").write_text("new")
+    Path(".env").write_text("PASSWORD=top$hush\n")
+    assert built_file(local, "/version") == b"new"
+    assert local.image(f"{NAME}-base")["Id"] == stale
+    assert not local.image(f"{NAME}-app")
+    assert not local.image(f"{NAME}-extra")
+    assert "hush" not in capfd.readouterr().err
+
+
+@pytest.mark.usefixtures("images")
+def test_build_gets_a_secret_from_the_env_file_and_an_ssh_key(local, tmp_path, monkeypatch):
+    """Debian 13's Compose has BuildKit's client built in, so the machine needs no buildx."""
+    Path("cli-plugins").mkdir()
+    Path("cli-plugins/docker-compose").symlink_to(compose_of_debian_13())
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("DOCKER_BUILDKIT", "1")
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key")
+    Path(".env").write_text("TOKEN='a$b'\n")
+    Path("compose.yaml").write_text("""
+      secrets: {token: {environment: TOKEN}}
+      services: {app: {build: {context: ., no_cache: true, secrets: [token], ssh: [git=./key]}}}
+    """)
+    mounts = "--mount=type=secret,id=token --mount=type=ssh,id=git,required=true"
+    Path("Dockerfile").write_text(f"FROM debian:trixie-slim\nRUN {mounts} cp /run/secrets/token /token\n")
+    assert built_file(local, "/token") == b"a$b"

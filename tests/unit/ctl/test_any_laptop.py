@@ -1,0 +1,96 @@
+"""A colleague's older image or checkout does not replace a newer one unnoticed."""
+
+import io
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from rosterd_ctl.console import confirm
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.checkout import Checkout, Selection
+from rosterd_ctl.remote.images import date_of
+from tests.unit.ctl.world import World
+
+MAY, JUNE, JULY = (f"2026-0{month}-01 00:00:00 UTC" for month in (5, 6, 7))
+
+
+@pytest.fixture
+def world(tmp_path):
+    world = World(tmp_path)
+    world.deploy()
+    world.change("web1", image_dates={"one": JUNE, "pg": JUNE})
+    return world
+
+
+@pytest.mark.parametrize(
+    ("image", "asks"),
+    [
+        ({"date": MAY}, True),
+        ({"date": JUNE}, False),
+        ({"date": JULY}, False),
+        ({"date": ""}, False),
+        ({"date": MAY, "name": "postgres:18"}, False),
+        ({"date": MAY, "is_built": True}, False),
+    ],
+)
+def test_every_other_image_is_shown_and_an_older_copy_is_a_question(world, image, asks):
+    world.images["postgres"] = replace(world.images["postgres"], fingerprint="other", **image)
+    plan = world.plan("db")
+    assert ["@pg" in line and "@other" in line for line in plan.images] == [True]
+    assert [MAY in question and JUNE in question for question in plan.questions] == [True] * asks
+
+
+def test_older_copy_than_that_of_plain_compose_is_a_question(tmp_path):
+    world = World(tmp_path)
+    world.run("web1", "worker", image_id="id")
+    world.change("web1", fingerprints={"id": "newer"}, image_dates={"newer": JUNE})
+    world.images["app"] = replace(world.images["app"], date=MAY)
+    assert any(JUNE in question for question in world.plan().questions)
+
+
+def test_rollback_shows_its_older_image_and_does_not_ask(world):
+    world.images["app"] = replace(world.images["app"], fingerprint="other", date=MAY)
+    plan = world.plan(is_rollback=True)
+    assert len(plan.images) == 1
+    assert not plan.questions
+
+
+@pytest.mark.parametrize(
+    ("created", "date"),
+    [("2026-05-01T00:00:00.123456789Z", MAY), ("2026-05-01T02:00:00+02:00", MAY), ("1980-01-01T00:00:01Z", "")],
+)
+def test_dates_of_images_are_comparable(created, date):
+    assert date_of({"Created": created}) == date
+
+
+def test_checkout_knows_which_commits_it_lacks(tmp_path, monkeypatch):
+    def git(arguments):
+        subprocess.run(f"git -c user.name=a -c user.email=a@b {arguments}".split(), check=True, capture_output=True)
+
+    def commit(message):
+        git(f"commit --allow-empty --no-gpg-sign -m {message}")
+        return checkout.commit()
+
+    monkeypatch.chdir(tmp_path)
+    checkout, unfetched = Checkout(Selection()), "abcdef12"
+    assert not checkout.lacks(unfetched)
+    git("init")
+    first, second, third = map(commit, "123")
+    git(f"reset --hard {second}")
+    commits = ["", first, second, f"{second}-dirty", third, f"{third}-dirty", unfetched]
+    assert list(filter(checkout.lacks, commits)) == [third, f"{third}-dirty", unfetched]
+    git(f"clone --depth=1 {tmp_path.as_uri()} shallow")
+    monkeypatch.chdir("shallow")
+    assert not Checkout(Selection()).lacks(first)
+
+
+def test_doubt_stops_only_a_person_at_a_terminal(monkeypatch, capsys):
+    keyboard = io.StringIO("n\n")
+    monkeypatch.setattr("sys.stdin", keyboard)
+    confirm([], yes=False, doubts=["behind"])
+    assert "behind" in capsys.readouterr().err
+    keyboard.isatty = lambda: True
+    confirm([], yes=True, doubts=["behind"])
+    with pytest.raises(Refused):
+        confirm([], yes=False, doubts=["behind"])
