@@ -82,6 +82,8 @@ class Edits:
         `TemplateError` for server lines that HAProxy would refuse.
         """
         self.rollout = rollout
+        self.read_at = clock()
+        """When the files were last found complete, and read."""
         self._sources = sources
         self._follow = follow
         self._combine = combine
@@ -199,7 +201,7 @@ class Edits:
         looks = await self._reader.run(partial(states_of_files, self._files))
         if not self._settling.look(looks, self._clock()):
             return None
-        self._is_trying = True
+        self._is_trying, self.read_at = True, self._clock()
         try:
             read = await self._reader.run(partial(self._read_all, self.rollout.newest.settings))
             return None if self._have_changed_again(read) else await self._try(read)

@@ -139,9 +139,9 @@ class Installer:
         return applied
 
     async def _reload(self, text: str, processes: Processes) -> Applied:
-        before = self.file.read()
+        before, just_followed = self.file.read(), self._just_followed(text)
         await self._check_start(text, processes.version)
-        followed = self._just_followed(text) or await self.follow(text)
+        followed = just_followed or await self.follow(text)
         tail = self.master.stderr_tail()
         started = self._clock()
         try:

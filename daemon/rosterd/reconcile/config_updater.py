@@ -283,13 +283,14 @@ class ConfigUpdater:
 
     # --- reloads ---------------------------------------------------------------------------------------------------
 
-    def request_reload(self, desired: Desired, *, at_once: bool = False) -> None:
+    def request_reload(self, desired: Desired, *, at_once: bool = False, quiet_s: float = 0.0) -> None:
+        """`quiet_s` is how long nothing has changed already, which counts toward the debounce."""
         job, limits = self._reload, self._limits
         job.pace = DebounceTimes(limits.debounce_s, limits.max_delay_s, limits.min_interval_s)
         if at_once:
             job.request_now(self._clock())
         elif desired != job.target:
-            job.request(self._clock())
+            job.request(self._clock() - quiet_s)
         job.target = desired
 
     def cancel_reload(self) -> None:

@@ -191,6 +191,7 @@ class Reconciler:
         """Changes whenever `report` may have."""
         self._startup = _Startup(agent, rollout, clock())
         self._pass_began_at: float | None = None
+        self._inputs_read_at = clock()
         self._is_stale = False
         self._must_reread = False
 
@@ -216,6 +217,7 @@ class Reconciler:
     async def _observe(self) -> None:
         if self._clock() >= self.polls.due_at:
             await self._poll_haproxy()
+        self._inputs_read_at = self._clock()
         self._take_edits()
         now, stale_at, was_stale = self._clock(), self._stale_at, self._is_stale
         self._is_stale = stale_at is not None and now >= stale_at
@@ -258,6 +260,7 @@ class Reconciler:
             self._edits.read_anyway()
             self.config_updater.on_edit()
         if self._edits.take(self.membership.table):
+            self._inputs_read_at = self._edits.read_at
             self._journal.begin("file")
             self.config_updater.on_edit()
         if self._startup.is_complete and not self._edits.are_under_way:
@@ -465,7 +468,8 @@ class Reconciler:
         """Reload once that is due, which may take minutes. Until then, `step` keeps the last good revision current."""
         outcome, proven = goal.outcome, goal.proven
         is_first = not self._startup.is_complete and self.agent.snapshot is not None
-        self.config_updater.request_reload(outcome.desired, at_once=is_first or self.rollout.goes_back)
+        at_once = is_first or self.rollout.goes_back
+        self.config_updater.request_reload(outcome.desired, at_once=at_once, quiet_s=self._quiet_s())
         if proven is not None and (running := self.haproxy.running) is not None:
             if isinstance(step, Runtime | Reload) and (step.actions or step.waits):
                 await self._update_servers(step, proven.desired)
@@ -473,6 +477,12 @@ class Reconciler:
                 await self.config_updater.write_soon(proven)
         if await self.config_updater.ready_to_reload(plan):
             await self._reload(plan, outcome)
+
+    def _quiet_s(self) -> float:
+        """Return the time spent on the change of this pass; 0 if another change may have arrived meanwhile."""
+        if self.wakeup.is_set() or self._edits.are_under_way:
+            return 0.0
+        return self._clock() - self._inputs_read_at
 
     async def _reload(self, plan: Reload, outcome: Outcome) -> None:
         trace = self._journal.detach_trace()

@@ -43,8 +43,8 @@ class Debounce:
 
     def request(self, now: float) -> None:
         if self._first is None:
-            self._first = now
-        self._last = now
+            self._first = self._last = now
+        self._last = max(self._last, now)
 
     def request_now(self, now: float) -> None:
         """Make the action due at once, ignoring all three times: for the first complete state, and for a rollback."""
