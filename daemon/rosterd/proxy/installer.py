@@ -20,10 +20,12 @@ import structlog
 from rosterd.errors import ConfigFileError, ProxyError, ReloadFailed, ReloadPostponed
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.state_file import checked_servers
 from rosterd.proxy.kept_state import LastState, kept_counters, kept_health
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
 from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
+from rosterd.system.event_loop import in_thread
 from rosterd.system.file_reader import FileReader, FilesHang
 
 log = structlog.get_logger(__name__)
@@ -170,6 +172,16 @@ class Installer:
                 f"{len(processes.old_workers)} of at most {max_old_workers} old workers still finish their connections"
             )
         return processes
+
+    async def parse_ahead(self, text: str) -> None:
+        """Fill the caches that a reload to `text` reads."""
+
+        def parse() -> None:
+            needs_of(self.file.known_good() or "")  # first, or the new text would evict it
+            needs_of(text)
+            checked_servers(text)
+
+        await in_thread(text.count("\n"), parse)
 
     async def _check_start(self, text: str, version: Version) -> None:
         """Raise `ConfigRefused` for a mistake that `haproxy -c` does not find and that makes a start fail.

@@ -311,6 +311,8 @@ class ConfigUpdater:
             return False
         except ProxyError:
             pass  # the reload runs into the same error, and reports it
+        if self._is_writing and self._reload.target is not None:
+            await self._installer.parse_ahead(self._reload.target.text)  # while `haproxy -c` runs
         await self.wait_for_file()
         return True
 

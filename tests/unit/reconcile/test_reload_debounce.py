@@ -1,0 +1,36 @@
+"""The debounce of a reload counts from the change, not from the end of its rendering."""
+
+import asyncio
+
+import pytest
+
+from rosterd.system.settling import FileChange
+from testbed.members import record
+from tests.support.loop import SETTINGS, blueprint, loop_beside_haproxy
+from tests.support.waiting import until
+
+DEBOUNCE_S = SETTINGS.reload.debounce_s
+
+
+@pytest.mark.parametrize(
+    ("render_s", "meanwhile", "reloads"),
+    [(DEBOUNCE_S, None, 1), (DEBOUNCE_S / 2, None, 0), (DEBOUNCE_S, "join", 0), (DEBOUNCE_S, "edit", 0)],
+)
+async def test_rendering_counts_unless_another_change_arrives(tmp_path, render_s, meanwhile, reloads):
+    async with loop_beside_haproxy(tmp_path) as loop:
+        loop.members(record("web-1", "10.0.0.1"))
+        await loop.turns(3)
+        updater = loop.reconciler.config_updater
+        reloads_before, texts_before = updater.reloads, loop.renderer.texts
+        loop.rollout.propose(blueprint(SETTINGS, "frontend traffic\n    mode http\n"))
+        loop.renderer.gate.clear()
+        reconcile = asyncio.create_task(loop.reconciler.reconcile())
+        await until(lambda: loop.renderer.texts > texts_before)
+        loop.now += render_s
+        if meanwhile == "join":
+            loop.members(record("web-1", "10.0.0.1"), record("web-2", "10.0.0.2"))
+        elif meanwhile == "edit":
+            loop.edits.note(loop.template_file, FileChange.REPLACED)
+        loop.renderer.gate.set()
+        await reconcile
+        assert updater.reloads - reloads_before == reloads
