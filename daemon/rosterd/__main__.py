@@ -18,6 +18,8 @@ def main() -> None:
     if _command(sys.argv[1:]) == "run":
         _take_early_signals()
         gc.disable()  # until the daemon has loaded its modules
+        # structlog would import this optional library for coloured tracebacks, which the log does not use.
+        sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
     else:
         gc.set_threshold(MIN_OBJECTS)
     from rosterd.cli import app, completion  # noqa: PLC0415  the import takes time, in which signals may arrive
