@@ -6,7 +6,7 @@ servers of the tests start in the same way.
 
 Two more things save processor time:
 
-- Each process that renders templates is a fork too. It imports nothing, and has the shipped template in `jinja_cache`.
+- Each process that renders templates is a fork too. It imports nothing, and has the shipped template compiled.
 - A program that ends with an exit code does not free its objects one by one: each page of memory that it shares with
   the forking process would be copied for that.
 
@@ -248,12 +248,10 @@ if __name__ == "__main__":
     from rosterd.config import render_process, server_loops
     from rosterd.config.files import with_current_shipped
     from rosterd.config.template import Template
-    from testbed import jinja_cache
     from testbed.shipped import OUTLINE, SHIPPED_SOURCE
 
-    jinja_cache.install()
-    for _source in SHIPPED_SOURCE, OUTLINE:
-        server_loops.prepared(with_current_shipped(Template("for the cache", _source)))
+    # Files stay compiled as long as a template has them.
+    _kept = [server_loops.prepared(with_current_shipped(Template("kept", text))) for text in (SHIPPED_SOURCE, OUTLINE)]
     gc.freeze()
     gc.enable()
     with socket.socket(fileno=int(sys.argv[1])) as _channel:

@@ -21,11 +21,8 @@ from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.reconcile.planning.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 from rosterd.settings.schema import effective_service
-from testbed import jinja_cache
 from testbed.forked_rosterd import RENDERER
 from testbed.markdown import Page
-
-jinja_cache.install()
 
 WHOLE_TEMPLATE = """\
 global

@@ -6,7 +6,7 @@
 - The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
   watched, compared and kept together with it. It is a path below the template's folder, or a shipped file.
 - Templates share their unchanged files, so an edit only compiles what it changes. Compiled code stays in the memory
-  of the process that has made it.
+  of the process that has made it. The shipped files may come `precompiled`.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
-from functools import lru_cache
+from functools import cache, lru_cache
 from ipaddress import IPv4Address, IPv6Address
 from types import CodeType, TracebackType
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
 
 from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, nodes
@@ -27,6 +27,7 @@ from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
+from rosterd.config import precompiled
 from rosterd.config.older_templates import older_uses, source_to_compile
 from rosterd.config.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
 from rosterd.config.template_analysis import Tree, Trees
@@ -81,7 +82,6 @@ class Sandbox(SandboxedEnvironment):
 
 
 _PARSER = Sandbox()
-"""A tree refers to the environment that has parsed it, and would keep that of a template alive."""
 
 
 def included_names(source: str, label: str) -> tuple[str, ...]:
@@ -151,29 +151,55 @@ def _named(match: re.Match[str]) -> str:
     return NAMES_IN_TEMPLATE.get(match[1], match[1])
 
 
-class _File:
-    """One version of a file, with the code that was made of it."""
+class _Version:
+    """One version of a file, at whatever path, with the code that was made of it."""
 
-    def __init__(self, name: str, label: str, source: str) -> None:
-        self.name, self.label = name, label
-        with _syntax_errors(label):
-            self.tree = Tree(_PARSER.parse(source))
+    def __init__(self, name: str, source: str) -> None:
+        self._name = name
+        self.tree = Tree(_copied(_PARSER.parse(source)))  # a copy has no environment, so it can be stored
         self._codes: dict[object, CodeType] = {}
 
-    def code(self, environment: Environment, rewrites: list[Rewrite]) -> CodeType:
+    def code(self, environment: Environment, rewrites: list[Rewrite], label: str) -> CodeType:
         key = type(environment), *rewrites
         if key not in self._codes:
-            with _syntax_errors(self.label):
-                root = _copied(self.tree.root)  # Jinja's optimizer changes it too
-                for rewrite in rewrites:
-                    rewrite(self.name, root)
-                root.set_environment(environment)
-                self._codes[key] = environment.compile(root, self.name or None, self.label)
-        return self._codes[key]
+            root = _copied(self.tree.root)  # Jinja's optimizer changes it too
+            for rewrite in rewrites:
+                rewrite(self._name, root)
+            root.set_environment(environment)
+            self._codes[key] = environment.compile(root, self._name or None, label)
+        return _labelled(self._codes[key], label)
 
 
-_FILES = WeakValueDictionary[tuple[str, str, str], _File]()
-"""The files of the compiled templates, by name, label and source."""
+def _labelled(code: CodeType, label: str) -> CodeType:
+    """Error messages take a file's path from its code."""
+    if code.co_filename == label:
+        return code
+    constants = (_labelled(value, label) if isinstance(value, CodeType) else value for value in code.co_consts)
+    return code.replace(co_filename=label, co_consts=tuple(constants))
+
+
+@cache  # there are only those of this release, and those of the last good template
+def shipped_version(name: str, source: str) -> _Version:
+    stored = precompiled.load(name, source)
+    return stored if isinstance(stored, _Version) else _Version(name, source)
+
+
+_CUSTOM_VERSIONS = WeakValueDictionary[tuple[str, str], _Version]()
+"""The user's files in the compiled templates, by name and source."""
+
+
+def _custom_version(name: str, source: str) -> _Version:
+    version = _CUSTOM_VERSIONS[name, source] = _CUSTOM_VERSIONS.get((name, source)) or _Version(name, source)
+    return version
+
+
+class _File(NamedTuple):
+    label: str
+    version: _Version
+
+    @property
+    def tree(self) -> Tree:
+        return self.version.tree
 
 
 def _copied(value: Any) -> Any:  # noqa: ANN401  a node, or any of its fields
@@ -192,7 +218,9 @@ class _Loader(BaseLoader):
     def load(self, environment: Environment, name: str, _globals: object = None) -> CompiledTemplate:
         if name not in self._files:
             raise TemplateNotFound(name)
-        code = self._files[name].code(environment, self._rewrites[name])
+        label, version = self._files[name]
+        with _syntax_errors(label):
+            code = version.code(environment, self._rewrites[name], label)
         return CompiledTemplate.from_code(environment, code, environment.globals)
 
 
@@ -229,8 +257,9 @@ def _compiled_at_once(files: Mapping[str, _File]) -> Iterator[str]:
 def _parsed(template: Template) -> dict[str, _File]:
     files = {}
     for part in (Part(_MAIN, template.source, template.label), *template.parts):
-        key = part.name, part.label, source_to_compile(template, part)
-        files[part.name] = _FILES[key] = _FILES.get(key) or _File(*key)
+        version_of = shipped_version if part.is_shipped else _custom_version
+        with _syntax_errors(part.label):
+            files[part.name] = _File(part.label, version_of(part.name, source_to_compile(template, part)))
     return files
 
 

@@ -1,10 +1,13 @@
 """Templates share the work on their unchanged files."""
 
+import pytest
+
 from rosterd.config.files import with_current_shipped
 from rosterd.config.server_loops import prepared, whole
 from rosterd.config.template import MAX_TEXT, Part, Template
 from rosterd.config.template_engine import rendered
 from rosterd.config.template_variables import variables
+from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, ServiceSettings
 from tests.support.rendering import extending
 
@@ -22,6 +25,13 @@ def test_edit_compiles_no_unchanged_file():
     for part in before.parts:
         old, new = (prepared(template).get_template(part.name) for template in (before, after))
         assert old.root_render_func.__code__ is new.root_render_func.__code__, part.name
+
+
+def test_error_names_the_path_of_each_copy_of_a_file():
+    source = "{% macro broken() %}\n{{ missing }}{% endmacro %}\n{{ broken() }}"
+    for path in "edited.j2", "last-good.j2":
+        with pytest.raises(TemplateError, match=f"^{path}:2: "):
+            rendered(Template(path, source), with_services("shop"))
 
 
 def test_fragment_of_an_unused_feature_is_not_compiled():

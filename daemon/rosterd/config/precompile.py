@@ -1,0 +1,21 @@
+"""`python -m rosterd.config.precompile`: does for the shipped fragments what `compileall` does for modules."""
+
+from __future__ import annotations
+
+from rosterd.config import precompiled
+from rosterd.config.files import with_current_shipped
+from rosterd.config.server_loops import prepared
+from rosterd.config.template import SHIPPED, Template
+from rosterd.config.template_engine import shipped_version
+
+
+def main() -> None:
+    template = with_current_shipped(Template(SHIPPED, f'{{% extends "{SHIPPED}" %}}'))
+    environment = prepared(template)
+    for part in template.parts:
+        environment.get_template(part.name)
+        precompiled.store(part.name, part.source, shipped_version(part.name, part.source))
+
+
+if __name__ == "__main__":
+    main()
