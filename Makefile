@@ -9,7 +9,7 @@ export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
 export PYTHONDONTWRITEBYTECODE :=
 
 SOURCE := daemon webapp compose demo haproxy requirements tools
-PYTHON_SOURCES := $(SOURCE) testbed tests
+PYTHON_SOURCES := $(SOURCE) setup.py testbed tests
 
 # Runs a program that a person ends with Ctrl-C: it cleans up in its own time, and make adds no error of its own to that.
 # When make itself is ended, the program gets a signal to end too.

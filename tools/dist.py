@@ -24,20 +24,9 @@ from rosterd_ctl.cluster.image_sources import COMMIT_TIME, commit_time
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DIST: Final = TREE / "dist"
-ROSTERD: Final = (
-    ".dockerignore",
-    "LICENSE",
-    "README.md",
-    "compose",
-    "daemon",
-    "docs",
-    "haproxy",
-    "pyproject.toml",
-    "requirements",
-    "setup.cfg",
-    "setup.py",
-)
-"""What the wheel of rosterd is made from."""
+ROSTERD: Final = ("LICENSE", "README.md", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
+"""What the Debian packages are made from, besides the wheel. debhelper would run a setup.py."""
+WHEEL_SOURCES: Final = (*ROSTERD, ".dockerignore", "compose", "requirements", "setup.py")
 
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
 BUILD_S: Final = 300.0
@@ -108,7 +97,7 @@ def normalize_sdist(archive: Path, epoch: int) -> None:
 
 
 def _copy_rosterd(target: Path) -> None:
-    for name in ROSTERD:
+    for name in WHEEL_SOURCES:
         _copy(TREE / name, target / name)
     (target / COMMIT_TIME).write_bytes(commit_time(TREE))
 

@@ -204,7 +204,7 @@ def _web_sources(files: Sequence[Path]) -> list[apt_sources.Source]:
 
 def _fetch_wheels(locks: Sequence[str], machine: str, say: Callable[[str], None]) -> None:
     """Fetch the packages of the lock files that are missing in the folder."""
-    command = [*_pip(), "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
+    command = [_python_with_pip(), "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
     command += ["--only-binary", ":all:", "--implementation", "cp", "--python-version", PYTHON]
     for tag in ("manylinux_2_28", "manylinux_2_17", "manylinux2014"):
         command += ["--platform", f"{tag}_{machine}"]
@@ -220,11 +220,11 @@ def _fetch_wheels(locks: Sequence[str], machine: str, say: Callable[[str], None]
                 return
 
 
-def _pip() -> list[str]:
+def _python_with_pip() -> str:
     """The environments that uv makes have no pip of their own."""
-    if find_spec("pip") is None and shutil.which("pip3"):
-        return ["pip3"]
-    return [sys.executable, "-m", "pip"]
+    if find_spec("pip"):
+        return sys.executable
+    return shutil.which("python3") or sys.executable
 
 
 def _succeeds(command: Sequence[str], environ: dict[str, str] | None = None) -> bool:

@@ -22,6 +22,7 @@ from rosterd import __version__
 from rosterd.cli.balancer_setup import DROP_IN
 from rosterd.cli.wheel_install import is_usable_by_services
 from rosterd.errors import SetupRefused
+from rosterd_ctl.cluster import image_sources
 from tests.support.packages import TREE, built_sdist, built_wheel, copied_tree, unpacked
 from tools.dist import build_rosterd, build_sdist, build_serf_rpc
 
@@ -55,6 +56,8 @@ SHARED: Final = {
 NOT_INSTALLED: Final = frozenset({"README.md", "pyproject.toml"})
 """Files in the folder of a package that are only for readers and for its own wheel."""
 
+IMAGE_SOURCES: Final = "rosterd_ctl/cluster/image-sources.zip"
+
 INSTALL_S: Final = 300.0
 RUN_S: Final = 30.0
 
@@ -62,7 +65,9 @@ RUN_S: Final = 30.0
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the sources of the distributions."""
-    return copied_tree(tmp_path_factory.mktemp("tree"))
+    copy = copied_tree(tmp_path_factory.mktemp("tree"))
+    (copy / ".git").symlink_to(TREE / ".git")
+    return copy
 
 
 @pytest.fixture(scope="module")
@@ -94,7 +99,14 @@ def test_wheel_has_exactly_the_files_of_the_daemon_and_of_its_installation(wheel
     shared = {f"{SHARE}/{name}": TREE / source for name, source in SHARED.items()}
     wanted = {name: path.read_bytes() for name, path in (package | shared).items() if "__pycache__" not in name}
     found = {name: data for name, data in content(wheel).items() if ".dist-info/" not in name}
+    del found[IMAGE_SOURCES]
     assert differences(found, wanted) == []
+
+
+def test_wheel_has_the_sources_of_the_images_and_the_time_of_their_commit(wheel: Path, tmp_path: Path) -> None:
+    carried = content(unpacked(wheel, tmp_path / "site") / IMAGE_SOURCES)
+    assert differences(carried, image_sources.of_tree(TREE)) == []
+    assert carried[image_sources.COMMIT_TIME].isdigit()
 
 
 def test_wheel_of_the_serf_client_needs_only_msgpack(tmp_path: Path) -> None:
@@ -126,6 +138,11 @@ def test_version_is_defined_only_in_the_package(wheel: Path) -> None:
     assert metadata["Version"] == __version__
     for name in ("setup.cfg", "pyproject.toml", "README.md", "compose/Dockerfile", "compose/compose.yaml"):
         assert __version__ not in (TREE / name).read_text(encoding="utf-8"), name
+
+
+def test_wheel_installs_on_later_pythons(wheel: Path) -> None:
+    metadata = email.message_from_bytes(content(wheel)[f"rosterd-{__version__}.dist-info/METADATA"])
+    assert "<" not in metadata["Requires-Python"]
 
 
 def test_source_distribution_builds_the_same_wheel(tree: Path, wheel: Path, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tools.dist import ROSTERD
+from tools.dist import WHEEL_SOURCES
 
 TREE: Final = Path(__file__).resolve().parents[2]
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
@@ -21,7 +21,7 @@ BUILD_S: Final = 120.0
 
 def copied_tree(directory: Path) -> Path:
     """Copy the sources of the distributions, without files that a run leaves behind."""
-    for name in ROSTERD:
+    for name in WHEEL_SOURCES:
         source, target = TREE / name, directory / name
         target.parent.mkdir(parents=True, exist_ok=True)
         if source.is_dir():
