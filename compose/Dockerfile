@@ -96,7 +96,9 @@ COPY haproxy/errors /etc/rosterd/errors/
 COPY haproxy haproxy/
 COPY --chown=root daemon daemon/
 USER root
-RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon haproxy
+# With a fixed order of sets, two builds write the same fragments.
+RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon haproxy \
+ && PYTHONHASHSEED=0 /opt/venv/bin/python -B -m rosterd.config.precompile
 USER rosterd
 EXPOSE 80 1936
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "http://127.0.0.1:9780/readyz"]
