@@ -181,9 +181,13 @@ class HAProxyState:
         """Take the overrides that a worker had just before the reload that replaces it."""
         self._newest = ()
         if self.running is not None:
-            servers = _SeenServers()
-            servers.take(self._standby.marked(replace(self.running, backends=backends)).backends)
-            self._see_manual_states(self.running.pid, servers.out_of_traffic, template_servers)
+            overridden = {
+                (service, name): server
+                for service, servers in self._standby.marked(replace(self.running, backends=backends)).backends.items()
+                for name, server in servers.items()
+                if _is_override(server)
+            }
+            self._see_manual_states(self.running.pid, overridden, template_servers)
 
     def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
         """Note the servers of each service that are on standby with weight 0, for the next observation."""
