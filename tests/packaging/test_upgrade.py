@@ -21,7 +21,6 @@ MAY_DIFFER = re.compile(r"^diff |rosterd plan")
 
 def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory):
     local, clone = tmp_path_factory.mktemp("local"), copied_tree(tmp_path_factory.mktemp("clone"))
-    (clone / "requirements").symlink_to(TREE / "requirements")
     old, link = install(FIRST, local / "lib" / "rosterd"), local / "bin" / "rosterd"
     link.parent.mkdir()
     link.symlink_to(old.program[0])
