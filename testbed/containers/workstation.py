@@ -34,13 +34,16 @@ class Workstation:
 
     def open_ssh(self, host: Host, *, forwards: bool = True) -> None:
         """Start sshd on a host, also after its reboot."""
-        options = f"-oAuthorizedKeysFile={self._tools}/key.pub -oStrictModes=no -oUsePAM=yes"
-        options += f" -oDisableForwarding={'no' if forwards else 'yes'} -oSetEnv=HOME={host.home}"
+        self.start_sshd(host, host.name, 22, f"-oDisableForwarding={'no' if forwards else 'yes'}")
+
+    def start_sshd(self, host: Host, alias: str, port: int, options: str) -> None:
+        options += f" -p {port} -oAuthorizedKeysFile={self._tools}/key.pub -oStrictModes=no -oUsePAM=yes"
+        options += f" -oSetEnv=HOME={host.home}"
         host.run(
             f"mkdir -p /run/sshd; /usr/sbin/sshd -f /dev/null -h {self._tools}/key -E {host.folder}/sshd {options}"
         )
         with (self._tools / "config").open("a") as config:
-            config.write(f"Host {host.name}\n  HostName {host.address}\n")
+            config.write(f"Host {alias}\n  HostName {host.address}\n  Port {port}\n")
 
     def command(self, script: str) -> list[str]:
         return [

@@ -57,6 +57,14 @@ def team(shared_lab):
     return Team(shared_lab, laptop, web1, web2, shop)
 
 
+def test_strict_sshd_works_as_for_docker_or_gives_the_cause(team):
+    strict = "-oDisableForwarding=yes -oMaxSessions=1 -oForceCommand="
+    team.laptop.start_sshd(team.web1, "Prod", 23, f"{strict}'docker system dial-stdio'")
+    team.laptop.start_sshd(team.web1, "closed", 24, f"{strict}'echo only for backups >&2'")
+    team.shop.run("version --on ssh://Prod")
+    assert "only for backups" in team.shop.run("version --on ssh://Closed", 2)
+
+
 def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
     shop, web1, web2 = team.shop, team.web1, team.web2
     shop.run("deploy")

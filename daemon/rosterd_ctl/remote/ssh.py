@@ -3,34 +3,41 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 from urllib.parse import urlsplit
 
+from rosterd_ctl.console import say
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import run
 
 ENGINE_SOCKET: Final = "/var/run/docker.sock"
 CONNECT_S: Final = 15
 
 _OPTIONS: Final = (
-    f"ConnectTimeout={CONNECT_S}",
-    "ServerAliveInterval=5",
-    "ServerAliveCountMax=6",
-    "ControlMaster=yes",
-    "ControlPersist=no",
-    "RemoteCommand=none",
+    "-T",
+    f"-oConnectTimeout={CONNECT_S}",
+    "-oServerAliveInterval=5",
+    "-oServerAliveCountMax=6",
+    "-oRemoteCommand=none",
 )
+_AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=5")
+"""It runs no command, since a key may allow only Docker's. It goes into the background once it has logged in."""
+_AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardings=yes")
+"""If sshd refuses the master a further session, `ssh` logs in by itself, as it always does for `docker -H`."""
+_SSH_HAS_FAILED: Final = 255
+
 _IF_LOST: Final = (
     "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
     "If it had the only balancer, `rosterctl setup` then offers one to another host"
 )
-_READY: Final = "rosterctl-is-connected"
-# It stays in the terminal's process group, to ask for a password. But the undo after Ctrl-C needs the connection.
+# The connection to a jump host stays in the terminal's process group, and the undo after Ctrl-C needs it.
 _DEAF_TO_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")
 
 
@@ -40,37 +47,68 @@ def engine_socket(url: str) -> Iterator[Path]:
     destination, remote_socket = _destination_of(url)
     # The path of a socket has room for about 100 characters, which the TMPDIR of macOS nearly fills.
     with tempfile.TemporaryDirectory(prefix="rosterctl-", dir="/tmp") as name, contextlib.ExitStack() as stack:
-        folder = Path(name)
-        ssh = ["ssh", "-T", "-S", str(folder / "master")]
-        forwarded, log = folder / "forwarded", folder / "log"
-        options = [f"-o{each}" for each in _OPTIONS]
-        # `cat` ends with our end of the pipe, so even a killed run leaves no connection behind.
-        command = [*ssh, *options, "-L", f"{forwarded}:{remote_socket}", *destination, f"echo {_READY}; exec cat"]
-        master = stack.enter_context(
-            subprocess.Popen(
-                [*_DEAF_TO_SIGNALS, *command],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=stack.enter_context(log.open("wb")),
-            )
-        )
-        stack.callback(master.kill)
-        if not any(_READY.encode() in line for line in master.stdout or ()):
-            cause = log.read_text(errors="replace").strip().rpartition("\n")[2]
-            raise Refused(f"cannot log in at {url}: {cause}\n{_IF_LOST}")
+        forwarded, relayed = Path(name, "forwarded"), Path(name, "relayed")
+        login = _Login(url, destination, remote_socket, Path(name, "master"))
+        stack.enter_context(login.forwarding(forwarded))
         if _responds(forwarded):
             yield forwarded
             return
-        # Without the master, a relay must not log in by itself.
-        dial = [*ssh, "-oProxyCommand=false", "-oRemoteCommand=none", *destination, "docker system dial-stdio"]
-        relayed = stack.enter_context(_relay(folder / "relayed", dial))
+        stack.enter_context(_listening(relayed, login.relay))
         if not _responds(relayed):
-            raise Refused(f"Docker does not respond at {url}: see that `docker ps` works there for this user")
+            cause = login.last_error or "`docker system dial-stdio` does not lead to an engine"
+            raise Refused(f"Docker does not respond at {url} ({cause}): see that `docker -H {url} ps` works")
         yield relayed
 
 
+class _Login:
+    def __init__(self, url: str, destination: Sequence[str], remote_socket: str, control: Path) -> None:
+        self._url, self._destination, self._remote_socket, self._control = url, destination, remote_socket, control
+        self._has_warned = False
+        self.last_error = ""
+
+    @contextlib.contextmanager
+    def forwarding(self, path: Path) -> Iterator[None]:
+        command = self._ssh(*_AS_MASTER, "-L", f"{path}:{self._remote_socket or ENGINE_SOCKET}")
+        with tempfile.TemporaryFile() as log:
+            if subprocess.call([*_DEAF_TO_SIGNALS, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log):
+                raise Refused(f"cannot log in at {self._url}: {_last_line(log)}\n{_IF_LOST}")
+        # The master ends after its last client, so even a killed run leaves no connection behind.
+        with socket.socket(socket.AF_UNIX) as client:
+            try:
+                if client.connect_ex(str(self._control)):
+                    raise Refused(f"{self._url} has closed the connection after the login: see the log of its sshd")
+                yield
+            finally:
+                self._has_warned = True  # the relays end with the master
+                run(self._ssh("-O", "exit"))
+
+    def relay(self, connection: socket.socket) -> None:
+        """This is the way where sshd forbids forwarding. A host that is lost stays so for this run."""
+        host = ["--host", f"unix://{self._remote_socket}"] if self._remote_socket else []
+        command = [*self._ssh(*_AS_RELAY), shlex.join(["docker", *host, "system", "dial-stdio"])]
+        with connection, tempfile.TemporaryFile() as log:
+            if not self._is_alive():
+                return
+            end = connection.fileno()
+            exit_code = subprocess.call(command, stdin=end, stdout=end, stderr=log, start_new_session=True)
+            self.last_error = error = _last_line(log)
+            if exit_code == _SSH_HAS_FAILED and error and self._is_alive() and not self._has_warned:
+                self._has_warned = True
+                say(
+                    f"warning: {self._url} refuses a further session, and a further login ({error}): "
+                    "use a key in ssh-agent, or have its sshd allow forwarding or more MaxSessions"
+                )
+
+    def _is_alive(self) -> bool:
+        with socket.socket(socket.AF_UNIX) as client:
+            return client.connect_ex(str(self._control)) == 0
+
+    def _ssh(self, *options: str) -> list[str]:
+        return ["ssh", "-S", str(self._control), *_OPTIONS, *options, *self._destination]
+
+
 def _destination_of(url: str) -> tuple[list[str], str]:
-    """Return the arguments of `ssh`, which leave the rest to the user's configuration, and the engine's socket."""
+    """Return the arguments of `ssh`, which leave the rest to the user's configuration, and the URL's socket."""
     try:
         parts = urlsplit(url)
         port = ["-p", str(parts.port)] if parts.port else []
@@ -79,7 +117,26 @@ def _destination_of(url: str) -> tuple[list[str], str]:
     if not parts.hostname or parts.password:
         raise Refused("a host in x-rosterd has no name, or has a password: write ssh://USER@HOST:PORT")
     user = ["-l", parts.username] if parts.username else []
-    return [*user, *port, "--", parts.hostname], parts.path.rstrip("/") or ENGINE_SOCKET
+    host = parts.hostname  # in lower case, under which 0.5.0 has found its entry
+    as_written = parts.netloc.rpartition("@")[2].removeprefix("[")[: len(host)]
+    if as_written != host and _has_entry(as_written):
+        host = as_written
+    return [*user, *port, "--", host], parts.path.rstrip("/")
+
+
+def _has_entry(host: str) -> bool:
+    """Return whether the user's configuration treats this name otherwise than an unknown one."""
+
+    def settings_for(name: str) -> str:
+        return run(["ssh", "-G", "-S", "none", "--", name]).stdout.lower()
+
+    unknown = f"no-{host.lower()}-entry"
+    return settings_for(host) != settings_for(unknown).replace(unknown, host.lower())
+
+
+def _last_line(log: IO[bytes]) -> str:
+    log.seek(0)
+    return log.read().decode(errors="replace").strip().rpartition("\n")[2]
 
 
 def _responds(path: Path) -> bool:
@@ -92,14 +149,7 @@ def _responds(path: Path) -> bool:
 
 
 @contextlib.contextmanager
-def _relay(path: Path, command: Sequence[str]) -> Iterator[Path]:
-    """Run a command for each connection to a socket. This is the way where sshd forbids forwarding."""
-
-    def serve(connection: socket.socket) -> None:
-        with connection:
-            end = connection.fileno()
-            subprocess.call(command, stdin=end, stdout=end, stderr=subprocess.DEVNULL, start_new_session=True)
-
+def _listening(path: Path, serve: Callable[[socket.socket], None]) -> Iterator[None]:
     def accept() -> None:
         with contextlib.suppress(OSError):  # the listener is closed
             while True:
@@ -109,4 +159,4 @@ def _relay(path: Path, command: Sequence[str]) -> Iterator[Path]:
         listener.bind(str(path))
         listener.listen()
         threading.Thread(target=accept, daemon=True).start()
-        yield path
+        yield
