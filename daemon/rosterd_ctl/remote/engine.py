@@ -18,8 +18,10 @@ from typing import IO, Any, Final
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
+from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 from docker.utils import kwargs_from_env, parse_repository_tag
 from requests import PreparedRequest, Response
+from requests.adapters import BaseAdapter
 from urllib3.exceptions import HTTPError
 
 from rosterd_ctl.errors import CtlError, Refused
@@ -35,13 +37,27 @@ FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 TIMEOUT_S: Final = 120
 LOAD_TIMEOUT_S: Final = 3600
 """An engine is silent while it unpacks an image."""
+IDLE_CONNECTIONS: Final = 2
+"""Each may take one of sshd's sessions."""
 _WHERE: Final = "Rosterctl-Host"
+
+
+class _OnePool(UnixHTTPAdapter):
+    """The SDK's adapter keeps connections for each URL. A new one costs a round trip, or even a session of ssh."""
+
+    def get_connection(self, url: str | bytes, proxies: object = None) -> UnixHTTPConnectionPool:  # noqa: ARG002
+        return super().get_connection("")
 
 
 class _Client(docker.APIClient):
     """Names its host in every error, since most calls go to several hosts at once."""
 
     where = ""
+
+    def mount(self, prefix: str, adapter: BaseAdapter) -> None:
+        if isinstance(adapter, UnixHTTPAdapter):
+            adapter = _OnePool(adapter.socket_path, TIMEOUT_S, max_pool_size=IDLE_CONNECTIONS)
+        super().mount(prefix, adapter)
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # noqa: ANN401
         if "/images/load" in request.path_url:
@@ -169,8 +185,8 @@ def connect(url: str) -> Iterator[Engine]:
         except DockerException as error:
             raise Refused(f"Docker does not respond at {where}: see that `docker ps` works there ({error})") from None
         api.where = where
-        # The SDK keeps a connection for each URL, and sshd allows ten sessions.
-        api.headers["Connection"] = "close"
+        if not environ["DOCKER_HOST"].startswith("unix://"):  # a firewall may forget an idle connection
+            api.headers["Connection"] = "close"
         yield Engine(stack.enter_context(api), environ)
 
 
