@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import subprocess
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
@@ -24,6 +25,13 @@ def run(
         )
     except FileNotFoundError:
         raise Refused(f"this machine lacks the command `{command[0]}`: install it") from None
+
+
+@contextlib.contextmanager
+def meanwhile(job: Callable[[], R]) -> Iterator[Future[R]]:
+    """Run a job beside the block, which stays open to Ctrl-C, and then await its end. Its error is in the future."""
+    with ThreadPoolExecutor(1) as pool:
+        yield pool.submit(job)
 
 
 def in_parallel(job: Callable[[T], R], items: Iterable[T]) -> list[R]:

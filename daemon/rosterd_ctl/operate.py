@@ -13,7 +13,7 @@ import click
 from rosterd_ctl.cluster import settings
 from rosterd_ctl.console import confirm, print_table, say
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.jobs import in_parallel, meanwhile
 from rosterd_ctl.output import relay
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.project.model import Kind
@@ -66,10 +66,12 @@ def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
         hosts = reachable(targets.urls, stack)
         terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
         command = ["docker", "exec", "--interactive", *terminal, BALANCER, "rosterd", *arguments]
-        exit_code = relay(command, balancer_among(hosts).engine.environ)
+        environ = balancer_among(hosts).engine.environ
         if arguments[0] != "status" or not targets.name:
-            return exit_code
-        seen = survey(hosts, targets.project)
+            return relay(command, environ)
+        with meanwhile(lambda: survey(hosts, targets.project)) as surveyed:
+            exit_code = relay(command, environ)
+        seen = surveyed.result()
         hosts += returned_hosts(hosts, targets.project, seen.ledger, lambda urls: members(urls, stack))
         retired = [
             of_retired(container, host.name) for host, container in retired_on(hosts, targets.project, seen.ledger)

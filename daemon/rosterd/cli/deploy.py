@@ -40,6 +40,8 @@ from rosterd_node import verdicts
 from rosterd_node.deploy_protocol import Engines, Request
 
 INTERVAL_S: Final = 0.2
+FIRST_INTERVALS_S: Final = (0.03, 0.05, 0.05, 0.1, 0.1)
+"""After a change, which HAProxy mostly follows at once."""
 LOOK_AFTER_S: Final = 5.0
 """The client lists the containers again after this time. The balancers notice a crash long before."""
 
@@ -77,6 +79,7 @@ class Driver:
 
     async def step(self, engines: Engines, show: Callable[[Decision], None]) -> Decision:
         balancers, began_at, is_fresh = self._balancers(), time.monotonic(), True
+        intervals_s = iter(FIRST_INTERVALS_S)
         while True:
             before = self.deploy
             facts = await balancers.facts(before, engines)
@@ -87,10 +90,12 @@ class Driver:
             show(decision)
             if decision.commands or decision.exit_code is not None:
                 return decision
-            if decision.deploy == before:
-                if time.monotonic() >= began_at + LOOK_AFTER_S:
-                    return replace(decision, commands=(LOOK,))
-                await asyncio.sleep(INTERVAL_S)
+            if decision.deploy != before:
+                intervals_s = iter(FIRST_INTERVALS_S)
+            elif time.monotonic() >= began_at + LOOK_AFTER_S:
+                return replace(decision, commands=(LOOK,))
+            else:
+                await asyncio.sleep(next(intervals_s, INTERVAL_S))
 
     async def renew(self) -> None:
         """Keep the lock while the client is busy."""

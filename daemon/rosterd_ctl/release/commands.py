@@ -29,7 +29,8 @@ def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
         releaser = _releaser(checkout, targets, options, stack)
         supplies = releaser.supplies
         engines = [host.engine for host in releaser.hosts if host.url in (*targets.hosts, *targets.others)]
-        built, supplies.built = local_images.prepare(supplies.local(), checkout, config, platform_of(engines))
+        with releaser.reading_ahead():
+            built, supplies.built = local_images.prepare(supplies.local(), checkout, config, platform_of(engines))
         supplies.archives.update(sources.archives)
         releaser.open()
         request = Request(project_of(config, built, sources.mounts), targets.hosts, named)

@@ -7,10 +7,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from typing import Final
 
 from rosterd_ctl.console import confirm, print_table, say
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.jobs import in_parallel, meanwhile
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.drift import drift, of_retired
@@ -29,11 +30,14 @@ from rosterd_ctl.release.supplies import Supplies
 from rosterd_ctl.release.survey import Reach, former_host, retired_on, returned_hosts, survey
 from rosterd_ctl.release.switch import Judging, Run
 from rosterd_ctl.remote.balancer import serving
-from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.engine import FAILURES, Engine
 from rosterd_ctl.remote.hosts import Host, balancer_among
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.serving import Serving
 from rosterd_node.registrar.swap import remove
+
+FRESH_S: Final = 10.0
+"""After a longer build the hosts are read again, since a colleague may have released meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +59,19 @@ class Releaser:
         self.hosts = reach(targets.urls)
         self._run = Run(self._project, person, self.hosts, balancer_among(self.hosts), options.judging)
         self.supplies = Supplies(self._project, self.hosts, local)
+        self._read_at: float | None = None
+        self._served: Serving | None = None
+
+    @contextlib.contextmanager
+    def reading_ahead(self) -> Iterator[None]:
+        """Read the hosts beside the build. If that fails, `open` tries again."""
+        with meanwhile(self._read):
+            yield
 
     def open(self) -> Release | None:
         """Survey the hosts. If a release is unfinished, end it, and return it."""
-        self._survey()
+        if self._read_at is None or time.monotonic() > self._read_at + FRESH_S:
+            self._read()
         self._add_former_hosts()
         self._add_returned_hosts()
         if not self.seen.history.unfinished or self._options.is_dry_run:
@@ -111,10 +124,9 @@ class Releaser:
         for migration in running_migrations(self.hosts, self._project, migrations):
             migration.await_end()  # without the lock, which a rollback may need meanwhile
         release = self._record_of(plan, commit, rollback_to)
-        with self._locked() as locks:
-            self._require_unchanged()
+        with self._prepared_for(plan) as locks:
             journal = Journal(self.seen.history, self._remove_retired(), locks)
-            self.supplies.send(plan.wanted, plan.created)
+            self.supplies.send_files(plan.wanted, plan.created)
             require_room(plan, locks)
             journal.ledger = self._with_attempt(journal.ledger, plan, request, Look(self.seen.states, before.serving))
             journal.begin(release, plan.wanted.placement.layout)
@@ -124,11 +136,19 @@ class Releaser:
 
     # --- the hosts -------------------------------------------------------------------------------------------------
 
+    def _read(self) -> None:
+        with meanwhile(self._ask_balancers) as served:
+            self._survey()
+        self._served, self._read_at = served.result(), time.monotonic()
+
     def _survey(self) -> None:
-        self.seen = survey(self.hosts, self._project)
+        self.seen, self._served = survey(self.hosts, self._project), None
+
+    def _ask_balancers(self) -> Serving:
+        return serving(self.hosts, self._project, self._options.judging.skipped)
 
     def _look(self) -> Look:
-        return Look(self.seen.states, serving(self.hosts, self._project, self._options.judging.skipped))
+        return Look(self.seen.states, self._served or self._ask_balancers())
 
     def _add_former_hosts(self) -> None:
         """A host that has left the file must not go on serving its old version. The plan asks about a silent one."""
@@ -158,6 +178,26 @@ class Releaser:
         with contextlib.ExitStack() as stack:
             first, *others = sorted(self.hosts, key=lambda host: host.name)
             yield [lock(first), *in_parallel(lock, others)]
+
+    @contextlib.contextmanager
+    def _prepared_for(self, plan: Plan) -> Iterator[list[Lock]]:
+        """The images need not wait for the locks: only another release prunes them, and that changes the history."""
+
+        def lock() -> list[Lock]:
+            locks = stack.enter_context(self._locked())
+            self._require_unchanged()
+            return locks
+
+        with contextlib.ExitStack() as stack:
+            if any(step.service.kind is Kind.SITE for step in plan.steps):
+                stack.enter_context(self._run.deploys.started_early())
+            with meanwhile(lock) as locking:
+                try:
+                    self.supplies.send_images(plan.wanted, plan.created)
+                except FAILURES:
+                    locking.result()  # a refusal is the likely cause
+                    raise
+            yield locking.result()
 
     def _require_unchanged(self) -> None:
         def basis() -> object:

@@ -223,7 +223,7 @@ class Rollout:
     def _check_all(self) -> None:
         """What has passed earlier may have failed since."""
         for switch in self._switches:
-            switch.has_passed = False
+            switch.ask_again()
         self._await_verdicts()
         for replacement in self._unjudged:
             with self._on_trial(replacement):

@@ -39,6 +39,10 @@ class Supplies:
                 self._find_files(digest, path)
 
     def send(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        self.send_images(wanted, services)
+        self.send_files(wanted, services)
+
+    def send_images(self, wanted: Definitions, services: Sequence[Service]) -> None:
         hosts = {host.name: host for host in self._hosts}
         for fingerprint, image in {service.image.fingerprint: service.image for service in services}.items():
             users = [service.name for service in services if service.image.fingerprint == fingerprint]
@@ -47,6 +51,9 @@ class Supplies:
             is_host = any(source is host.engine for host in self._hosts)
             source.tag(reference, f"{RELEASE_IMAGES if is_host else SENT_IMAGES}:{self._project}.{fingerprint}")
             images.send(source, reference, engines, image.tag_in(self._project), f"the image of {', '.join(users)}")
+
+    def send_files(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        hosts = {host.name: host for host in self._hosts}
         for service in services:
             for name, digest, path in self._files_of(wanted, service):
                 hosts[name].ship(path, self._find_files(digest, path))

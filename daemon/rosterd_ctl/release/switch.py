@@ -76,7 +76,7 @@ class Switch(threading.Thread):
         self._has_failed = False
         self._decisions: list[bool] = []
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._is_decided = threading.Event()
+        self._has_news = threading.Event()
         self.is_serving = False
         self.has_passed = False
         self.exit_code: int | None = None
@@ -94,6 +94,11 @@ class Switch(threading.Thread):
     def new_serves(self) -> bool:
         """Until that undo, the new version passed its health check and had not crashed."""
         return self._aftermath.new_serves
+
+    def ask_again(self) -> None:
+        """`has_passed` returns once the balancer has said so anew."""
+        self.has_passed = False
+        self._has_news.set()
 
     def decide(self, *, is_approved: bool) -> None:
         """The first decision stands. A signal handler may call this: unlike an Event, a SimpleQueue is reentrant."""
@@ -128,6 +133,11 @@ class Switch(threading.Thread):
                     self._has_failed = True
         self.exit_code = answer.exit_code
 
+    def _await_news(self) -> None:
+        if not self._decisions:
+            self._has_news.wait(RENEW_S - 0.5)
+            self._has_news.clear()
+
     def _say(self, text: str) -> None:
         say(f"{self.name}: {text}")
 
@@ -137,7 +147,7 @@ class Switch(threading.Thread):
 
         def forward() -> None:
             self._wakeups.get()
-            self._is_decided.set()
+            self._has_news.set()
             if self._is_cancelled:
                 self._run.deploys.tell(Cancel(site, self._state))
 
@@ -210,7 +220,7 @@ class Switch(threading.Thread):
                 self.is_serving = True
             case Verb.PASSED:
                 self.is_serving = self.has_passed = True
-                self._is_decided.wait(RENEW_S - 0.5)
+                self._await_news()
             case Verb.RESTORE if self._replacement:
                 self._replacement.revert()
             case Verb.LOGS:

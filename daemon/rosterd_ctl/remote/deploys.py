@@ -43,6 +43,15 @@ class Deploys:
         self._sites: set[int] = set()
 
     @contextlib.contextmanager
+    def started_early(self) -> Iterator[None]:
+        """The process on the balancer takes a second to start. It does nothing until the first report."""
+        self._open()
+        try:
+            yield
+        finally:
+            self._close_if_unused()
+
+    @contextlib.contextmanager
     def site(self) -> Iterator[int]:
         """Yield the number for a site's messages. The connection ends with the last site."""
         with self._changing:
@@ -53,9 +62,7 @@ class Deploys:
         finally:
             with self._changing:
                 self._sites.remove(site)
-                if not self._sites and isinstance(self._channel, _Connection):
-                    self._channel.close()
-                    self._channel = None
+            self._close_if_unused()
 
     def ask(self, report: Callable[[], Report], show: Callable[[str], None], patience_s: float) -> Answer:
         """The balancer may be restarting, so it gets new reports for a while. Raises CtlError."""
@@ -87,6 +94,12 @@ class Deploys:
                 return self._open().ask(report, show)
             self._balancer.engine.container(BALANCER)  # raises if the host itself is lost, which no wait mends
             raise
+
+    def _close_if_unused(self) -> None:
+        with self._changing:
+            if not self._sites and isinstance(self._channel, _Connection):
+                self._channel.close()
+                self._channel = None
 
     def _open(self) -> _Connection | Words:
         with self._changing:

@@ -124,8 +124,10 @@ class World:
         self.versions[fingerprint_of(self.images[image])] = version
         return version
 
-    def deploy(self, *named, accidents=(), watch_s=3, **options):
+    def deploy(self, *named, accidents=(), watch_s=3, in_build=lambda: None, **options):
         def release(releaser):
+            with releaser.reading_ahead():
+                in_build()
             project, archives = self._read_checkout()
             releaser.supplies.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
             releaser.supplies.archives.update(archives)

@@ -37,6 +37,16 @@ def release(world):
     ends(world.deploy(), 0)
 
 
+def test_what_happens_during_a_long_build_is_in_the_plan(world):
+    def lose_the_worker():
+        of_worker = {"label": ["com.docker.compose.service=worker"]}
+        for container in world.web1.docker.containers(all=True, filters=of_worker):
+            world.web1.docker.remove_container(container["Id"], force=True)
+        world.scheduler.sleep(30)
+
+    ends(world.deploy(in_build=lose_the_worker), 0, "done: release 2")
+
+
 def test_a_host_that_returns_after_a_hotfix_gets_no_request(empty):
     world = empty
     world.hosts = ["web2", "web1"]
