@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 
 import structlog
@@ -19,6 +20,9 @@ log = structlog.get_logger(__name__)
 
 SHARE = 0.1
 """Maximum share of the time spent responding, since every member can send queries."""
+
+BURST_S = 1.0
+"""Time of responding that needs no pause. A deploy sends a dozen queries in a row, some of which wait for the disk."""
 
 MAX_REST_S = 1.0
 """Maximum pause after a response; it takes precedence over `SHARE`. A query that comes meanwhile is still answered
@@ -51,6 +55,7 @@ class BalancerResponder:
         self._answers = answers
         self._is_agent_up = is_agent_up
         self._retry_s = retry_s
+        self._budget = Budget()
 
     async def run(self) -> None:
         """Answer until cancelled; the subscription reports an agent that does not respond."""
@@ -83,9 +88,18 @@ class BalancerResponder:
         began_at = clock()
         with contextlib.suppress(InvalidPayload, CommandRefused):  # malformed, or the query has expired
             await agent.respond(query, await self._answers[query.name](query.payload))
-        await asyncio.sleep(rest_s(clock() - began_at))
+        await asyncio.sleep(self._budget.rest_s(began_at, clock()))
 
 
-def rest_s(took_s: float) -> float:
-    """Return how long to wait after a response that took so many seconds."""
-    return min(took_s * (1 / SHARE - 1), MAX_REST_S)
+class Budget:
+    """A token bucket for the time spent responding."""
+
+    def __init__(self) -> None:
+        self._full_at = -math.inf
+
+    def rest_s(self, began_at: float, now: float) -> float:
+        """Count a response that has just ended, and return how long to wait."""
+        affordable_until = now + BURST_S / SHARE
+        full_at = max(self._full_at, began_at) + (now - began_at) / SHARE
+        self._full_at = min(full_at, affordable_until + MAX_REST_S)
+        return max(0.0, self._full_at - affordable_until)
