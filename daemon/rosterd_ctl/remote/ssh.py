@@ -27,7 +27,7 @@ _OPTIONS: Final = (
     "-oServerAliveCountMax=6",
     "-oRemoteCommand=none",
 )
-_AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=5")
+_AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=10")
 """It runs no command, since a key may allow only Docker's. It goes into the background once it has logged in."""
 _AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardings=yes")
 """If sshd refuses the master a further session, `ssh` logs in by itself, as it always does for `docker -H`."""
