@@ -1,4 +1,4 @@
-"""One run of a deploy or a rollback: survey, recover, plan, ask, lock, send, roll out, report."""
+"""One run of a deploy or a rollback: survey, recover, plan, ask, lock and send, roll out, report."""
 
 from __future__ import annotations
 
