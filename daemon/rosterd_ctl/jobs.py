@@ -18,10 +18,17 @@ R = TypeVar("R")
 def run(
     command: Sequence[str], environ: Mapping[str, str] | None = None, text: str = "", folder: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program to its end, with `text` as its input."""
+    """Run a program to its end, with `text` as its input. Compose speaks UTF-8 in any locale."""
     try:
         return subprocess.run(
-            command, env=environ, input=text, cwd=folder, capture_output=True, errors="replace", check=False
+            command,
+            env=environ,
+            input=text,
+            cwd=folder,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
         )
     except FileNotFoundError:
         raise Refused(f"this machine lacks the command `{command[0]}`: install it") from None

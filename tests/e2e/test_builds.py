@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Selection
 from rosterd_ctl.remote.engine import connect
-from rosterd_ctl.remote.images import opened
+from rosterd_ctl.remote.images import is_for, opened
 from rosterd_ctl.remote.local_images import prepare
 from testbed.containers.hosts import run
 from testbed.containers.lab import needs_lab
@@ -52,6 +53,16 @@ def test_base_is_built_first_and_the_users_names_stay(local, capfd):
     assert not local.image(f"{NAME}-app")
     assert not local.image(f"{NAME}-extra")
     assert "hush" not in capfd.readouterr().err
+
+
+def test_default_platform_reaches_neither_a_build_nor_a_host(local, monkeypatch):
+    monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
+    Path("compose.yaml").write_text("services: {app: {build: .}}")
+    Path("Dockerfile").write_text("FROM scratch\nCOPY Dockerfile /\n")
+    assert built_file(local, "/Dockerfile")
+    assert is_for(local.image(f"{BUILDS}:{NAME}.app"), local.platform)
+    with connect(OWN_ENGINE) as host:
+        assert "DOCKER_DEFAULT_PLATFORM" not in host.environ
 
 
 @pytest.mark.usefixtures("images")

@@ -1,6 +1,8 @@
 """How `rosterctl` reads a project through the real Compose. No host is needed."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -93,6 +95,13 @@ def test_refusal_has_the_place_and_no_part_of_a_value(file, text, place):
     with pytest.raises(Refused, match=place) as refusal:
         Checkout(Selection()).read()
     assert "hush" not in str(refusal.value)
+
+
+def test_value_is_the_same_in_any_locale():
+    Path(".env").write_text("KEY=Zürich", "utf-8")
+    script = "from rosterd_ctl.project.checkout import *; print(ascii(Checkout(Selection()).variable('KEY')))"
+    printed = subprocess.check_output([sys.executable, "-Xutf8=0", "-c", script], env=os.environ | {"LC_ALL": "C"})
+    assert printed.decode().strip() == ascii("Zürich")
 
 
 def test_variables_may_come_from_a_pipe():

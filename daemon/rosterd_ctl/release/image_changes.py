@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from rosterd_ctl.project.model import Image, Service
 from rosterd_ctl.release.history import History
@@ -37,10 +37,10 @@ def image_changes(services: Sequence[Service], hosts: Sequence[HostState], histo
     changes = []
     for service in services:
         released = (release.services.get(service.name) for release in history.releases)
-        names = {version.image.fingerprint: version.image.name for version in released if version}
+        known = {version.image.fingerprint: version.image for version in released if version}
         for fingerprint, date in dict(_last_run(service.name, hosts, history)).items():
             if fingerprint != service.image.fingerprint:
-                before = Image(names.get(fingerprint, ""), fingerprint, date=date)
+                before = replace(known.get(fingerprint, Image("", fingerprint)), date=date)
                 changes.append(ImageChange(service.name, before, service.image))
     return changes
 
@@ -55,7 +55,8 @@ def lines_of(changes: Sequence[ImageChange]) -> Iterator[str]:
 
 
 def _title(image: Image) -> str:
-    title = str(image).removeprefix("@")
+    """Services that share a build have a name each for it, which would only repeat the line."""
+    title = str(image) if image.name and not image.is_built else image.fingerprint[:8]
     return f"{title} ({image.date[:10]})" if image.date else title
 
 

@@ -113,7 +113,7 @@ def ids_in(user: str, passwd: str, groups: str) -> tuple[int, int]:
 def send(source: Engine, reference: str, hosts: Mapping[str, Engine], tag: str, title: str) -> None:
     """Give these engines an image of another one, under the name `tag`. Raises CtlError."""
     image = source.inspect_image(reference)
-    shared = in_parallel(lambda engine: _tag_or_compare(source, image, engine, tag), hosts.values())
+    shared = in_parallel(lambda engine: tag_or_compare(source, image, engine, tag), hosts.values())
     lacking = {name: count for name, count in zip(hosts, shared, strict=True) if count is not None}
     if not lacking:
         return
@@ -139,7 +139,7 @@ def send(source: Engine, reference: str, hosts: Mapping[str, Engine], tag: str, 
         in_parallel(deliver, lacking)
 
 
-def _tag_or_compare(source: Engine, image: Document, engine: Engine, tag: str) -> int | None:
+def tag_or_compare(source: Engine, image: Document, engine: Engine, tag: str) -> int | None:
     """Tag the image if the engine has it under any name. Otherwise return how many leading layers it has."""
     tagged = engine.image(tag)
     if tagged and fingerprint_of(tagged) == fingerprint_of(image):
