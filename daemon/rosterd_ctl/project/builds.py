@@ -12,6 +12,7 @@ from rosterd_ctl.project.model import Document
 
 BUILDS: Final = "rosterd.invalid/build"
 """A build does not take the name that plain Compose would run, since it may yet be dropped."""
+BUILD_VARIABLES: Final = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "DOCKER_DEFAULT_PLATFORM": ""}
 SCALED_TO_ZERO: Final = "x-scaled-to-zero"
 """The key of the resolved file for the services that are not released. Another service may need their images."""
 

@@ -20,7 +20,7 @@ import yaml
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel, run
 from rosterd_ctl.project import complaints, compose
-from rosterd_ctl.project.builds import SCALED_TO_ZERO, Build
+from rosterd_ctl.project.builds import BUILD_VARIABLES, SCALED_TO_ZERO, Build
 from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
 
@@ -142,7 +142,7 @@ class Checkout:
         keys = {build.service: f'image: "{build.tag}", platform: "{build.platform}", {resets}' for build in every}
         with self._compose(has_override=True) as (command, environ):
             command += ["build", *(build.service for build in due)]
-            environ |= {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **self._silenced(), **variables}
+            environ |= {**BUILD_VARIABLES, **self._silenced(), **variables}
             override = _overriding(keys).encode()
             done = subprocess.run(command, input=override, env=environ, cwd=self.folder, stdout=sys.stderr, check=False)
         return done.returncode == 0

@@ -32,6 +32,7 @@ PROGRESS_S: Final = 2.0
 SMALL_BYTES: Final = 2_000_000
 """So little is sent sooner than all images of a host are searched for it."""
 CHUNK: Final = 256 * 1024
+_PROCESSORS: Final = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "i386": "386", "armhf": "arm"}
 _BEHAVIOUR: Final = ("User", "Env", "Entrypoint", "Cmd", "WorkingDir", "ExposedPorts", "Volumes", "StopSignal")
 
 
@@ -62,7 +63,8 @@ def date_of(inspected: Document) -> str:
 
 
 def is_for(inspected: Document, platform: str) -> bool:
-    return bool(inspected["Architecture"] == platform.removeprefix("linux/").partition("/")[0])
+    processor = platform.lower().removeprefix("linux/").partition("/")[0]
+    return platform == "linux" or inspected["Architecture"] == _PROCESSORS.get(processor, processor)
 
 
 def find(engine: Engine, fingerprint: str, likely_name: str) -> str | None:

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import os
 import posixpath
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import Final
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import say, waiting
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run
-from rosterd_ctl.project import compose
-from rosterd_ctl.project.builds import BUILDS, Build, Builds, image_of
+from rosterd_ctl.project.builds import BUILD_VARIABLES, BUILDS, Build, Builds, image_of
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.project.model import Document, Image
 from rosterd_ctl.project.upstreams import upstreams_in
@@ -60,10 +58,22 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) 
         for due in builds.rounds:
             if not checkout.build(due, builds.of_service.values(), _secrets(checkout, config, due)):
                 raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
+            _warn_of_other_processor(local, due)
             for name in builds.bases:
                 if builds.of_image[name] in due:
                     names.enter_context(_borrowed(local, name))
                     local.tag(builds.of_image[name].tag, name)
+
+
+def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
+    """Without buildx, Compose ignores the platform. The image may run all the same, if it is cross-compiled."""
+    for build in builds:
+        image = local.inspect_image(build.tag)
+        if not is_for(image, build.platform):
+            say(
+                f"warning: {build.service} was built for {image['Architecture']}, and may not run on {build.platform}: "
+                "install `docker buildx`, and do not set DOCKER_BUILDKIT=0"
+            )
 
 
 def _secrets(checkout: Checkout, config: Document, builds: Sequence[Build]) -> dict[str, str]:
@@ -133,15 +143,16 @@ def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
     with contextlib.ExitStack() as stack:
         if "@" not in name:
             stack.enter_context(_borrowed(local, name))  # the classic builder pulls over it
-        folder = stack.enter_context(tempfile.TemporaryDirectory())
-        Path(folder, "Dockerfile").write_text(f"FROM {name}\n", "utf-8")
-        try:
-            compose.build({"name": "copy", "services": {"copy": {"build": folder, "platform": platform, "image": tag}}})
-        except Refused:
-            raise Refused(
-                f"this machine has {name} for another processor, and cannot get it for {platform}: "
-                f"build or pull it with `--platform {platform}`{_advice_on_buildx()}"
-            ) from None
+        build = ["docker", "build", f"--platform={platform}", f"--tag={tag}", "-"]
+        with waiting(f"getting {name} for {platform}"):
+            done = run(build, os.environ | BUILD_VARIABLES, f"FROM {name}\n")
+    if done.returncode:
+        say(done.stderr.strip())
+    if done.returncode or not is_for(local.inspect_image(tag), platform):
+        raise Refused(
+            f"this machine has {name} for another processor, and cannot get it for {platform} too: remove it, "
+            f"so that it is pulled anew, or build it with `--platform {platform}`{_advice_on_buildx()}"
+        )
 
 
 # --- describing --------------------------------------------------------------------------------------------------

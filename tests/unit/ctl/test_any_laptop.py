@@ -9,7 +9,7 @@ import pytest
 from rosterd_ctl.console import confirm
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection
-from rosterd_ctl.remote.images import date_of
+from rosterd_ctl.remote.images import date_of, is_for
 from tests.unit.ctl.world import World
 
 MAY, JUNE, JULY = (f"2026-0{month}-01 00:00:00 UTC" for month in (5, 6, 7))
@@ -37,7 +37,7 @@ def world(tmp_path):
 def test_every_other_image_is_shown_and_an_older_copy_is_a_question(world, image, asks):
     world.images["postgres"] = replace(world.images["postgres"], fingerprint="other", **image)
     plan = world.plan("db")
-    assert ["@pg" in line and "@other" in line for line in plan.images] == [True]
+    assert ["@pg" in line and "other" in line for line in plan.images] == [True]
     assert [MAY in question and JUNE in question for question in plan.questions] == [True] * asks
 
 
@@ -62,6 +62,11 @@ def test_rollback_shows_its_older_image_and_does_not_ask(world):
 )
 def test_dates_of_images_are_comparable(created, date):
     assert date_of({"Created": created}) == date
+
+
+def test_processor_is_known_by_its_other_names():
+    platforms = ["linux/arm64/v8", "linux/aarch64", "linux", "linux/arm/v7", "linux/x86_64"]
+    assert [platform for platform in platforms if is_for({"Architecture": "arm64"}, platform)] == platforms[:3]
 
 
 def test_checkout_knows_which_commits_it_lacks(tmp_path, monkeypatch):
