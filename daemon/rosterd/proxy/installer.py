@@ -82,6 +82,16 @@ class Followed:
     install_s: float
 
 
+@dataclass(frozen=True, slots=True)
+class _Passed:
+    """A check that a text has passed."""
+
+    text: str
+    warnings: tuple[str, ...]
+    took_s: float
+    ended_at: float
+
+
 class Installer:
     """One call at a time: its owner awaits each."""
 
@@ -92,8 +102,9 @@ class Installer:
         self._clock = clock
         self._reader = FileReader()
         self._rejecting = asyncio.Lock()
-        self._written: tuple[str, Followed, float] | None = None
-        """The last text that was written, and when its check ended."""
+        self._passed: _Passed | None = None
+        """The last check, until a reload uses it."""
+        self._last_check_s = 0.0
 
     async def reload(self, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Make HAProxy run `text`, and return the proof. `ends_oldest` makes room among the old workers.
@@ -141,9 +152,10 @@ class Installer:
         return applied
 
     async def _reload(self, text: str, processes: Processes) -> Applied:
-        before, just_followed = self.file.read(), self._just_followed(text)
+        before, passed = self.file.read(), self._just_passed(text)
         await self._check_start(text, processes.version)
-        followed = just_followed or await self.follow(text)
+        followed = await self._follow(text, passed)
+        self._passed = None
         tail = self.master.stderr_tail()
         started = self._clock()
         try:
@@ -219,22 +231,28 @@ class Installer:
 
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError` before anything has changed.
         """
+        return await self._follow(text, None)
+
+    async def _follow(self, text: str, passed: _Passed | None) -> Followed:
         if text == self.file.read():
-            warnings, check_s = await self._check(self.file.path)
-            return Followed(warnings, check_s, install_s=0.0)
+            passed = passed or await self._check(self.file.path, text)
+            return Followed(passed.warnings, passed.took_s, install_s=0.0)
         async with self._candidate(text) as candidate:
-            warnings, check_s = await self._check(candidate)
+            passed = passed or await self._check(candidate, text)
             started = self._clock()
             await _to_its_end(lambda: self.file.install(candidate))
-            followed = Followed(warnings, check_s, self._clock() - started)
-            self._written = text, followed, started
-            return followed
+            return Followed(passed.warnings, passed.took_s, self._clock() - started)
 
-    def _just_followed(self, text: str) -> Followed | None:
-        """A new service is written at once and reloaded after a pause. One check does for both."""
-        written, self._written = self._written, None
-        is_recent = written is not None and self._clock() < written[2] + CHECK_HOLDS_S
-        return written[1] if written and is_recent and written[0] == text == self.file.read() else None
+    def _just_passed(self, text: str) -> _Passed | None:
+        """A text may be checked or written while its reload waits. One check does for both."""
+        passed = self._passed
+        if passed is not None and passed.text == text and self._clock() < passed.ended_at + CHECK_HOLDS_S:
+            return passed
+        return None
+
+    def can_check_ahead(self, text: str, wait_s: float) -> bool:
+        """Whether a reload in `wait_s` lacks a check, and one that begins now would end before it and still hold."""
+        return self._last_check_s < wait_s <= CHECK_HOLDS_S and self._just_passed(text) is None
 
     async def check(self, text: str) -> tuple[str, ...]:
         """Return HAProxy's warnings about `text`, without a change of the file.
@@ -242,8 +260,7 @@ class Installer:
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError`.
         """
         async with self._candidate(text) as candidate:
-            warnings, _ = await self._check(candidate)
-            return warnings
+            return (await self._check(candidate, text)).warnings
 
     async def confirm(self, text: str) -> None:
         """Keep `text`, which HAProxy is proven to run, as the last known good text. Does nothing if it already is."""
@@ -266,13 +283,16 @@ class Installer:
             if writing.exception() is None:
                 self.file.discard(writing.result())
 
-    async def _check(self, path: Path) -> tuple[tuple[str, ...], float]:
-        """Return HAProxy's warnings about the file at `path`, and the seconds that the check took."""
-        started = self._clock()
+    async def _check(self, path: Path, text: str) -> _Passed:
+        """Check the file at `path`, which holds `text`."""
+        started, self._passed = self._clock(), None
         seen_by = self.master.process_context()
         directory = None if seen_by is None else seen_by.directory
         warnings = await self._checker.check(path, shown_as=self.file.path, directory=directory)
-        return warnings, self._clock() - started
+        ended = self._clock()
+        self._last_check_s = ended - started
+        self._passed = _Passed(text, warnings, self._last_check_s, ended)
+        return self._passed
 
     async def _restore(self, before: str | None, failure: ProxyError) -> None:
         """Restore the last known good text, or the text before the failure if none was ever proven."""

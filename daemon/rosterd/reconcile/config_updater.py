@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
@@ -106,6 +107,7 @@ class ConfigUpdater:
         self.last_reload: LastReload | None = None
         self._reload = _Job(clock())
         self._is_postponed = False
+        self._has_checked_ahead = False
 
         self._validated: ConfigRevision | None = None
         """The last candidate that passed `haproxy -c`, which is too slow to run in each pass."""
@@ -287,6 +289,8 @@ class ConfigUpdater:
         """`quiet_s` is how long nothing has changed already, which counts toward the debounce."""
         job, limits = self._reload, self._limits
         job.pace = DebounceTimes(limits.debounce_s, limits.max_delay_s, limits.min_interval_s)
+        if job.due_at is None:
+            self._has_checked_ahead = False
         if at_once:
             job.request_now(self._clock())
         elif desired != job.target:
@@ -297,6 +301,21 @@ class ConfigUpdater:
         self._set_postponed(False)
         self._reload.cancel()
         self._reload.target = None
+
+    def check_ahead(self, outcome: Outcome) -> None:
+        """Run `haproxy -c` while the reload waits. Only once for each reload: a burst would outdate each check."""
+        runs_at = self._reload.runs_at
+        if runs_at is None or self._has_checked_ahead or self._is_postponed or self._background is not None:
+            return
+        if self._installer.can_check_ahead(outcome.text, runs_at - self._clock()):
+            self._has_checked_ahead = True
+            self._start(self._check_in_background(outcome.text))
+
+    async def _check_in_background(self, config: str) -> None:
+        with suppress(ProxyError):  # the reload checks again, and reports it
+            await self._installer.check(config)
+        if self.is_write_pending:  # it may have become due meanwhile
+            self._wake()
 
     async def ready_to_reload(self, plan: Reload) -> bool:
         """Return whether the requested reload can start now. Only then wait for a write: until then, changes go on."""

@@ -477,6 +477,8 @@ class Reconciler:
                 await self.config_updater.write_soon(proven)
         if await self.config_updater.ready_to_reload(plan):
             await self._reload(plan, outcome)
+        else:
+            self.config_updater.check_ahead(outcome)
 
     def _quiet_s(self) -> float:
         """Return the time spent on the change of this pass; 0 if another change may have arrived meanwhile."""

@@ -1,9 +1,10 @@
-"""The debounce of a reload counts from the change, not from the end of its rendering."""
+"""Rendering and `haproxy -c` run during the debounce of a reload."""
 
 import asyncio
 
 import pytest
 
+from rosterd.proxy.installer import CHECK_HOLDS_S
 from rosterd.system.settling import FileChange
 from testbed.members import record
 from tests.support.loop import SETTINGS, blueprint, loop_beside_haproxy
@@ -34,3 +35,22 @@ async def test_rendering_counts_unless_another_change_arrives(tmp_path, render_s
         loop.renderer.gate.set()
         await reconcile
         assert updater.reloads - reloads_before == reloads
+
+
+@pytest.mark.parametrize(
+    ("line", "late_s", "checks", "is_applied"),
+    [("mode http", 0, 1, True), ("mode http", CHECK_HOLDS_S, 2, True), ("bogus", 0, 2, False)],
+)
+async def test_reload_takes_only_a_recent_check_that_has_passed(tmp_path, line, late_s, checks, is_applied):
+    async with loop_beside_haproxy(tmp_path) as loop:
+        loop.members(record("web-1", "10.0.0.1"))
+        await loop.turns(3)
+        loop.check.checked.clear()
+        loop.rollout.propose(blueprint(SETTINGS, f"frontend traffic\n    {line}\n"))
+        await loop.turns(3, 0.4 * DEBOUNCE_S)
+        assert len(loop.check.checked) == 1
+        assert line not in loop.file.read()
+        await loop.turns(1, 0.25 * DEBOUNCE_S + late_s)
+        assert len(loop.check.checked) == checks
+        assert (line in loop.file.read()) == is_applied
+        assert bool(loop.rollout.error) != is_applied
