@@ -53,7 +53,7 @@ class Sources:
         return load(self.settings_file)
 
     def old_names(self, text: TemplateFiles) -> list[compat.OldName]:
-        files = {str(text.path): text.source} | {part.label: part.source for part in text.parts}
+        files = {str(text.path): text.source} | {part.label: part.source for part in text.parts if not part.is_shipped}
         in_template = (name for label, source in files.items() for name in compat.old_names_in_template(source, label))
         return [*old_names(self.settings_file), *in_template]
 

@@ -126,8 +126,8 @@ class Reusing(Sandbox):
         dependencies, digest = Dependencies(trees), _digest(ascii(sources).encode())
         for file in outer_files(trees):
             rewrites[file].append(_reuse_iterations)
-            for number, loop in enumerate(outer_loops(trees[file].root)):
-                reads = dependencies.of_iteration(loop) & _VARIABLES
+            for number, mentioned in enumerate(trees[file].iterations):
+                reads = dependencies.of_iteration(mentioned) & _VARIABLES
                 if reads.isdisjoint(_OF_ALL_SERVICES):
                     self._cached_loops[file, number] = f"{digest} {file} {number}", sorted(reads)
 

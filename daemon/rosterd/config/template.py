@@ -72,7 +72,7 @@ class Template:
     def may_name_balancers(self) -> bool:
         """False if the template does not use the variables for balancers, which then need not be tracked."""
         sources = (self.source, *(part.source for part in self.parts))
-        return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources)
+        return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources if "balancer" in source)
 
 
 def plain_includes(source: str) -> tuple[str, ...] | None:

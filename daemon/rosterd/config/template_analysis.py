@@ -38,6 +38,16 @@ class Tree:
         return list(statements_in(self.root, *REFERENCES))
 
     @cached_property
+    def outer_references(self) -> list[nodes.Extends | nodes.Include]:
+        """Those that write another file straight to the output."""
+        return [node for node, _ in _top_level(self.root) if isinstance(node, nodes.Extends | nodes.Include)]
+
+    @cached_property
+    def iterations(self) -> list[tuple[str, ...]]:
+        """For each of the `outer_loops`, the names that an iteration mentions."""
+        return [tuple(_mentioned(loop.iter_child_nodes(only=("test", "body")))) for loop in outer_loops(self.root)]
+
+    @cached_property
     def blocks(self) -> list[nodes.Block]:
         return list(statements_in(self.root, nodes.Block))
 
@@ -117,9 +127,8 @@ def outer_files(trees: Trees) -> Iterator[str]:
     pending = [name for name in trees if not named[name]]
     while pending:
         yield (file := pending.pop())
-        for node, _ in _top_level(trees[file].root):
-            if isinstance(node, nodes.Extends | nodes.Include):
-                pending += (name for name in _files(node) if named[name] == 1 and name in trees)
+        for node in trees[file].outer_references:
+            pending += (name for name in _files(node) if named[name] == 1 and name in trees)
 
 
 def outer_loops(root: nodes.Template) -> list[nodes.For]:
@@ -132,7 +141,7 @@ def outer_loops(root: nodes.Template) -> list[nodes.For]:
 
 def outer_files_without_servers(trees: Trees) -> Iterator[str]:
     """Yield the files that are included once, straight to the output, and that show no sign of a server line."""
-    statements = (node for file in outer_files(trees) for node, _ in _top_level(trees[file].root))
+    statements = (node for file in outer_files(trees) for node in trees[file].outer_references)
     outer = {name for node in statements if isinstance(node, nodes.Include) for name in _files(node)}
     named = _times_named(trees)
     return (name for name in sorted(outer & trees.keys()) if named[name] == 1 and not _has_servers(name, trees))
@@ -166,9 +175,9 @@ class Dependencies:
             for target, sources in tree.definitions:
                 self._sources[target].update(sources)
 
-    def of_iteration(self, loop: nodes.For) -> frozenset[str]:
-        """Return all names that an iteration of an outer loop may read, directly or through others."""
-        found, pending = set[str](), _mentioned(loop.iter_child_nodes(only=("test", "body")))
+    def of_iteration(self, mentioned: Iterable[str]) -> frozenset[str]:
+        """Return all names that one of `Tree.iterations` may read, directly or through others."""
+        found, pending = set[str](), set(mentioned)
         while pending:
             found.add(name := pending.pop())
             pending |= self._sources[name] - found
