@@ -37,6 +37,12 @@ def newest_client() -> Path:
         return conda.install("docker-cli", "29", "docker").parent
 
 
+def oldest_compose() -> Path:
+    """Return the oldest Compose 2 of conda-forge. Debian's 2.26 reads files with a much newer library."""
+    with one_worker_at_a_time():
+        return conda.install("docker-compose", "2.26.0", "docker-compose")
+
+
 def compose_of_debian_13() -> Path:
     """Return the path of that program."""
     files = ["usr/libexec/docker/cli-plugins/docker-compose"]

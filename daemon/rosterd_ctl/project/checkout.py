@@ -99,7 +99,7 @@ class Checkout:
         if not self.has_project:
             raise Refused("there is no Compose file here: go to the project's folder, or give -f")
         resolved, unresolved = in_parallel(self._config, (["--format=json"], ["--no-path-resolution"]))
-        written = _texts_in(_output_of(unresolved))
+        written = _texts_in(compose.with_home_named(_output_of(unresolved)))
         config = self._resolved(resolved, written)
         self._unset = complaints.unset_in(resolved.stderr)
         targets = self._targets_in(written)
@@ -171,16 +171,16 @@ class Checkout:
             return ""
 
     def _as_written(self, *options: str) -> Document:
-        return _texts_in(_output_of(self._config(["--no-path-resolution", *options])))
+        return _texts_in(compose.with_home_named(_output_of(self._config(["--no-path-resolution", *options]))))
 
     def _resolved(self, printed: subprocess.CompletedProcess[str], written: Document) -> Document:
         """Compose fails to print a `build.ssh` with a path as JSON, so that key then comes from its YAML."""
         builds = {name: service.get("build", {}) for name, service in written.get("services", {}).items()}
         keys = {name: build["ssh"] for name, build in builds.items() if "ssh" in build}
         if printed.returncode == 0 or not keys:
-            return compose.document_in(_output_of(printed))
+            return compose.project_in(_output_of(printed))
         without_keys = _overriding(dict.fromkeys(keys, "build: {ssh: !reset null}"))
-        config = compose.document_in(_output_of(self._config(["--format=json"], override=without_keys)))
+        config = compose.project_in(_output_of(self._config(["--format=json"], override=without_keys)))
         for name, ssh in keys.items():
             config["services"][name]["build"]["ssh"] = sorted(ssh)
         return config
@@ -190,7 +190,8 @@ class Checkout:
     ) -> subprocess.CompletedProcess[str]:
         with self._compose(has_override=bool(override)) as (command, environ):
             if "--no-path-resolution" in options:
-                environ |= {"PWD": "."}  # `${PWD}/data` differs between checkouts just as `./data` does
+                # `${PWD}/data` and `${HOME}/data` differ between checkouts just as `./data` does.
+                environ |= {"PWD": ".", **compose.marked_home()}
             return run([*command, *of_compose, "config", *options], environ, override, self.folder)
 
     @contextlib.contextmanager

@@ -38,7 +38,10 @@ def _service(name: str, config: Document, image: Image, mounts: list[Mount]) -> 
     targets.update(each["target"] for each in definition["volumes"])
     targets.update(each.partition(":")[0] for each in config.get("tmpfs", ()))
     of_image = [Mount(Storage.VOLUME, "", target) for target in image.volumes if target not in targets]
-    return Service(name, definition, image, (*mounts, *of_image), tuple(config.get("x-rosterd", {}).get("hosts", ())))
+    service = Service(name, definition, image, (*mounts, *of_image), tuple(config.get(EXTENSION, {}).get("hosts", ())))
+    if of_image and config.get("volumes_from"):
+        return service.with_options({"image_volumes": [mount.target for mount in of_image]})
+    return service
 
 
 def _options(service: Service, config: Document) -> Document:
@@ -54,6 +57,9 @@ def _options(service: Service, config: Document) -> Document:
         "kind": written.get("kind"),
         "snapshot": written.get("snapshot") in ("true", True),
         "upstreams": upstreams,
+        "required": sorted(mount.target for mount in service.mounts if mount.is_required and not mount.digest),
+        "access": {mount.target: mount.access for mount in service.mounts if mount.access},
+        "home": {mount.target: mount.in_home for mount in service.mounts if mount.in_home},
     }
     return {key: value for key, value in options.items() if value}
 

@@ -21,6 +21,9 @@ COMPLETED: Final = "service_completed_successfully"
 APP: Final = "app"
 """In `x-rosterd.kind` and in the plan: a worker that is released together with the site in front of it."""
 
+CONTENT: Final = "content"
+"""The name of a source that travels, in its archive and on a host."""
+
 RELEASE_IMAGES: Final = "rosterd.invalid/release"
 """No registry can have this name, so Docker never pulls a stranger's image in the place of a missing one."""
 
@@ -60,6 +63,14 @@ class Mount:
     has_local_content: bool = False
     upstreams: frozenset[str] = field(default=frozenset(), compare=False)
     """The hosts to which its files make a proxy pass requests. Only `Service.upstreams` is stored."""
+    is_required: bool = field(default=False, compare=False)
+    """Docker must not create its source. This field and the next ones are not stored, but lead to `Service.options`."""
+    access: dict[str, int] = field(default_factory=dict, compare=False)
+    """The `uid`, `gid` and `mode` of a secret or a config."""
+    modes: dict[str, int] = field(default_factory=dict, compare=False)
+    """Of its files in the checkout, by their names in the archive."""
+    in_home: str = field(default="", compare=False)
+    """Such as `~/data`, for a path of the host that the file writes with `${HOME}`."""
 
     @property
     def holds_data(self) -> bool:
@@ -69,6 +80,24 @@ class Mount:
     def store(self) -> tuple[Storage, str]:
         """Equal for the mounts through which services share files."""
         return self.storage, self.source
+
+
+@dataclass(frozen=True, slots=True)
+class LocalPath:
+    """A path that Compose has resolved on this machine: of a service's mount, or of a volume's device."""
+
+    relative: str
+    absolute: str
+    service: str = ""
+    target: str = ""
+    volume: str = ""
+
+
+def bound_device(volume: Document) -> str:
+    """Return the folder for which a volume is only another name, if any."""
+    options = volume.get("driver_opts", {})
+    is_bound = volume.get("driver", "local") == "local" and {"bind", "rbind"} & set(options.get("o", "").split(","))
+    return str(options.get("device", "")) if is_bound else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,8 +137,18 @@ class Service:
 
     @property
     def options(self) -> Document:
-        """How it is released. A change to these alone needs no new container."""
+        """How it is released. Of these, only a change to the `details` needs a new container."""
         return dict(self.definition.get(EXTENSION, {}))
+
+    @property
+    def details(self) -> Document:
+        """What the Compose file says of its container, and 0.5.0 has left out of the digest."""
+        return {key: value for key, value in self.options.items() if key in ("required", "access", "seccomp")}
+
+    @property
+    def required_mounts(self) -> list[str]:
+        """The targets whose sources Docker must not create."""
+        return list(self.options.get("required", ()))
 
     @property
     def declared_kind(self) -> str:
@@ -184,13 +223,16 @@ class Service:
     def offered_ports(self) -> tuple[int, ...]:
         """As for the registrar: the TCP ports of the image, or else those of the file."""
         exposed = (str(each).removesuffix("/tcp") for each in self.definition.get("expose", ()))
-        published = (each["target"] for each in self.definition.get("ports", ()) if each["protocol"] == "tcp")
+        ports = self.definition.get("ports", ())
+        published = (port["target"] for port in ports if port.get("protocol", "tcp") == "tcp")
         return self.image.ports or tuple(sorted({*published, *(int(each) for each in exposed if each.isdigit())}))
 
     @property
     def fixed_ports(self) -> list[Port]:
         published = (each for each in self.definition.get("ports", ()) if str(each.get("published")).isdigit())
-        ports = (Port(each.get("host_ip", ""), int(each["published"]), each["protocol"]) for each in published)
+        ports = (
+            Port(each.get("host_ip", ""), int(each["published"]), each.get("protocol", "tcp")) for each in published
+        )
         return [port for port in ports if port.number]
 
     def publishes_at(self, address: str) -> bool:
@@ -279,7 +321,11 @@ class Project:
     @property
     def version(self) -> object:
         """Equal for two projects between which a rollback would change nothing."""
-        return {name: each.version for name, each in self.services.items() if each.kind in (Kind.SITE, Kind.WORKER)}
+        services = (*self.of_kind(Kind.SITE), *self.of_kind(Kind.WORKER))
+        return {service.name: (service.version, service.details) for service in services}
+
+    def device_of(self, mount: Mount) -> str:
+        return bound_device(self.volumes.get(mount.source, {})) if mount.storage is Storage.VOLUME else ""
 
     def data_of(self, service: Service) -> list[Mount]:
         """Return the mounts that tie a service to a host: it writes them, or reads what another one writes."""

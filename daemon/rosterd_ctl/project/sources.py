@@ -8,13 +8,15 @@ import os
 import posixpath
 import tarfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain, starmap
 from pathlib import Path
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Document, Mount, Storage
+from rosterd_ctl.project.compose import HOME
+from rosterd_ctl.project.model import CONTENT, Document, LocalPath, Mount, Storage, bound_device
 from rosterd_ctl.project.upstreams import upstreams_in
 
 SEEDED_AT: Final = 1_000_000_000
@@ -26,64 +28,107 @@ Entry = tuple[tarfile.TarInfo, bytes]
 
 
 class Sources:
-    """`mounts` are by service. `archives` has, by digest, a tar file with the one entry `content`. Raises Refused."""
+    """`mounts` are by service. `archives` has, by digest, a tar file with the one entry `content`. Raises Refused.
 
-    def __init__(self, config: Document, written: Document, variable: Callable[[str], str]) -> None:
-        self._config, self._written, self._variable = config, written, variable
-        volumes = [pair for name in config["services"] for pair in self._volumes(name)]
-        self._writable = {Path(each["source"]) for each, relative in volumes if relative and not each.get("read_only")}
+    The `local_paths` stand for the same paths of the host, until `with_places` says otherwise. `devices` has the folder
+    of each volume among them.
+    """
+
+    def __init__(
+        self,
+        config: Document,
+        written: Document,
+        variable: Callable[[str], str],
+        places: Mapping[LocalPath, str] | None = None,
+    ) -> None:
+        self.config, self._written, self._variable, self._places = config, written, variable, places
+        self.local_paths: list[LocalPath] = []
+        volumes = {name: list(self._volumes(name)) for name in config["services"]}
+        devices = dict(self._devices())
+        every = chain(*volumes.values(), devices.values())
+        self._writable = {path for mount, path in every if mount.storage is Storage.SHIPPED and mount.is_writable}
         self._data = {path for path in self._writable if not path.is_file()}
         self.archives: dict[str, bytes] = {}
-        self.mounts = {name: list(self._mounts(name)) for name in config["services"]}
+        self.devices = {name: self._of_checkout(*device) for name, device in devices.items()}
+        self.mounts = {name: [*starmap(self._of_checkout, own), *self._files(name)] for name, own in volumes.items()}
 
-    def _volumes(self, service: str) -> Iterator[tuple[Document, str]]:
-        """Yield each volume, with its source as it was written if that is a relative path."""
-        resolved, written = (each["services"][service].get("volumes", ()) for each in (self._config, self._written))
+    def with_places(self, places: Mapping[LocalPath, str]) -> Sources:
+        """A local path without a place counts as relative."""
+        return Sources(self.config, self._written, self._variable, places)
+
+    def _volumes(self, service: str) -> Iterator[tuple[Mount, Path]]:
+        """Yield each mount with its path on this machine. All relative ones count as shipped so far."""
+        resolved, written = (each["services"][service].get("volumes", ()) for each in (self.config, self._written))
         for volume, original in zip(resolved, written, strict=True):
-            yield volume, _relative(original["source"]) if volume["type"] == "bind" else ""
-
-    def _mounts(self, service: str) -> Iterator[Mount]:
-        for volume, relative in self._volumes(service):
             source, target = volume.get("source", ""), posixpath.normpath(volume["target"])
-            options = {key: value for key, value in volume.get(volume["type"], {}).items() if value}
-            options.pop("create_host_path", None)  # versions of Compose print its default differently
-            mount = Mount(Storage.VOLUME, source, target, not volume.get("read_only"), options)
-            if relative:
-                yield self._of_checkout(replace(mount, source=relative), Path(source))
-            elif volume["type"] == "bind":
-                yield replace(mount, storage=Storage.PATH, source=posixpath.normpath(source))
+            given = dict(volume.get(volume["type"], {}))
+            is_required = not given.pop("create_host_path", True)
+            options = {key: value for key, value in given.items() if value}
+            mount = Mount(Storage.VOLUME, source, target, not volume.get("read_only"), options, is_required=is_required)
+            if volume["type"] == "bind":
+                bound = replace(mount, source=posixpath.normpath(source))
+                yield self._located(service, bound, original["source"]), Path(source)
             elif volume["type"] == "volume":
-                yield replace(mount, source=source and self._config["volumes"][source]["name"])
-        for section, folder in (("secrets", "/run/secrets"), ("configs", "/")):
-            for use in self._config["services"][service].get(section, ()):
-                yield self._of_section(section, use["source"], posixpath.join(folder, use.get("target", use["source"])))
+                yield replace(mount, source=source and self.config["volumes"][source]["name"]), Path()
 
-    def _of_section(self, section: str, name: str, target: str) -> Mount:
+    def _devices(self) -> Iterator[tuple[str, tuple[Mount, Path]]]:
+        for key, volume in self.config.get("volumes", {}).items():
+            device = bound_device(volume)
+            if device and (relative := _relative(self._written["volumes"][key]["driver_opts"]["device"])):
+                place = self._place_of(LocalPath(relative, device, volume=volume["name"]))
+                mount = Mount(Storage.PATH, place, key) if place else Mount(Storage.SHIPPED, relative, key)
+                yield volume["name"], (mount, Path(device))
+
+    def _located(self, service: str, mount: Mount, written: str) -> Mount:
+        """`mount` has the source as Compose has resolved it."""
+        relative = _relative(written)
+        if not relative:
+            return replace(mount, storage=Storage.PATH)
+        path = LocalPath(relative, mount.source, service, mount.target)
+        if written.startswith(HOME) and (place := self._place_of(path)):
+            return replace(mount, storage=Storage.PATH, source=place, in_home=relative)
+        return replace(mount, storage=Storage.SHIPPED, source=relative)
+
+    def _place_of(self, path: LocalPath) -> str:
+        self.local_paths.append(path)
+        return path.absolute if self._places is None else self._places.get(path, "")
+
+    def _files(self, service: str) -> Iterator[Mount]:
+        for section, folder in (("secrets", "/run/secrets"), ("configs", "/")):
+            for use in self.config["services"][service].get(section, ()):
+                target = posixpath.join(folder, use.get("target", use["source"]))
+                yield self._of_section(service, section, use, target)
+
+    def _of_section(self, service: str, section: str, use: Document, target: str) -> Mount:
         """Outside a Swarm, a secret or a config is a file that is mounted for reading."""
-        defined = self._config[section][name]
-        mount = Mount(Storage.SHIPPED, name, target, is_writable=False, is_secret=section == "secrets")
+        name, access = use["source"], _access_in(use)
+        defined = self.config[section][name]
+        mount = Mount(Storage.SHIPPED, name, target, is_writable=False, is_secret=section == "secrets", access=access)
         if "file" in defined:
-            if relative := _relative(self._written[section][name]["file"]):
-                return self._of_checkout(replace(mount, source=relative), Path(defined["file"]))
-            return Mount(Storage.PATH, defined["file"], target, is_writable=False)
+            mount = self._located(service, replace(mount, source=defined["file"]), self._written[section][name]["file"])
+            if mount.storage is Storage.PATH:
+                return replace(mount, is_secret=False, access={}, is_required=True)
+            return self._of_checkout(mount, Path(defined["file"]))
         if defined.get("external"):
             raise Refused(f"{section}.{name} is external, which only a Swarm has: give it a `file`")
         content = self._variable(defined["environment"]) if "environment" in defined else defined.get("content", "")
-        return self._packed(mount, [(tarfile.TarInfo("content"), content.encode())])
+        return self._packed(mount, [(tarfile.TarInfo(CONTENT), content.encode())])
 
     def _of_checkout(self, mount: Mount, path: Path) -> Mount:
+        if mount.storage is not Storage.SHIPPED:
+            return mount
         if any(map(path.is_relative_to, self._data)):
             self._refuse_build_folder(mount, path)
             return replace(mount, storage=Storage.DATA, is_secret=False, has_local_content=_has_content(path))
         storage = Storage.SEEDED if path in self._writable else Storage.SHIPPED
         try:
-            return self._packed(replace(mount, storage=storage), list(self._entries(path, "content")))
+            return self._packed(replace(mount, storage=storage), list(self._entries(path, CONTENT)))
         except OSError as error:
             remedy = "add it to this checkout, or mount a file of the host by its absolute path"
             raise Refused(f"cannot send {error.filename} ({error.strerror}): {remedy}") from None
 
     def _refuse_build_folder(self, mount: Mount, path: Path) -> None:
-        for name, service in self._config["services"].items():
+        for name, service in self.config["services"].items():
             if "build" in service and Path(service["build"]["context"]).is_relative_to(path):
                 raise Refused(
                     f"the mount {mount.source}:{mount.target} is the build folder of {name}, and would be empty on a "
@@ -91,9 +136,8 @@ class Sources:
                 )
 
     def _entries(self, path: Path, name: str) -> Iterator[Entry]:
-        """Any user of the container may read them. On the host, they lie in a folder that only root can enter."""
         entry = tarfile.TarInfo(name)
-        if path.is_symlink() and name != "content":
+        if path.is_symlink() and name != CONTENT:
             entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
             yield entry, b""
         elif path.is_dir():
@@ -104,14 +148,17 @@ class Sources:
                     yield from self._entries(child, f"{name}/{child.name}")
         elif not path.is_socket() and not path.is_fifo():
             status = path.stat()
-            entry.mode = 0o755 if status.st_mode & 0o100 else 0o644
+            entry.mode = status.st_mode & 0o777
             entry.uid, entry.gid = status.st_uid, status.st_gid
             yield entry, path.read_bytes()
 
     def _packed(self, mount: Mount, entries: list[Entry]) -> Mount:
+        """Any user of the container may read them. On the host, they lie in a folder that only root can enter."""
+        modes = {entry.name: entry.mode for entry, _ in entries if entry.isfile()}
         hashed, archive = hashlib.sha256(f"{mount.storage} {mount.source}".encode()), io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             for entry, content in entries:
+                entry.mode = 0o755 if entry.mode & 0o100 else 0o644
                 entry.size = len(content)
                 entry.mtime = SEEDED_AT if mount.storage is Storage.SEEDED else int(time.time())
                 hashed.update(ascii((entry.name, entry.type, entry.mode, entry.linkname, entry.size)).encode())
@@ -121,10 +168,19 @@ class Sources:
         self.archives[digest] = archive.getvalue()
         is_of_proxy = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
         upstreams = upstreams_in(content for _, content in entries if is_of_proxy)
-        return replace(mount, digest=digest, upstreams=frozenset(upstreams))
+        return replace(mount, digest=digest, modes=modes, upstreams=frozenset(upstreams))
+
+
+def _access_in(use: Document) -> dict[str, int]:
+    """Compose prints a mode as a number, or in newer versions as octal text."""
+    access = {key: int(use[key]) for key in ("uid", "gid") if str(use.get(key)).isdecimal()}
+    if "mode" in use:
+        access["mode"] = (int(use["mode"], 8) if isinstance(use["mode"], str) else use["mode"]) & 0o777
+    return access
 
 
 def _relative(source: str) -> str:
+    source = source.replace(HOME, "~", 1)
     return "" if source.startswith("/") else posixpath.normpath(source)
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
 from rosterd_ctl.release import reach, snapshot_checks
-from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.definitions import Definitions, lenders
 from rosterd_ctl.release.placement import shipped_path
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
@@ -16,7 +16,7 @@ from rosterd_node.registrar.labels import PREFIX
 from rosterd_node.tag_names import ALLOW, RULES
 from rosterd_node.tags import switch
 
-_RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "use_api_socket")
+_RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
 """These need Compose to start and stop the container, and a release has it only create one."""
 _OF_BALANCER: Final = (Port("", 80), Port("", 443))
 
@@ -199,7 +199,10 @@ def _volumes(wanted: Definitions, service: Service, host: HostState) -> Iterator
             if present is None:
                 yield f"{host.name} lacks the external volume {name}: create it there with `docker volume create`"
         elif present is not None and not _has_same_driver(volume, present):
-            yield f"the driver of the volume {name} has changed, which would empty it: undo that change"
+            yield (
+                f"the driver of the volume {name} has changed, which would empty it: undo that change, "
+                f"or remove the volume on {host.name} if it has no data"
+            )
 
 
 def _is_same_network(network: Document, present: Document) -> bool:
@@ -230,10 +233,12 @@ def questions(project: str, service: Service, hosts: Collection[HostState], rele
         yield from lost_protections(container.labels, service.labels)
         for mount in service.mounts:
             mounted = container.mounts.get(mount.target)
-            if mount.is_secret and mounted and mounted.source != shipped_path(project, mount):
+            if mount.is_secret and mounted and not mounted.source.startswith(shipped_path(project, mount)):
                 secrets.add(mount.target)
+        lending = (lender for entry in service.definition.get("volumes_from", ()) for lender in lenders(entry, host))
+        kept = targets.union(*(lender.mounts for lender in lending))
         for mount in container.mounts.values():
-            if mount.holds_data and mount.target not in targets and mount.source not in host.untouched:
+            if mount.holds_data and mount.target not in kept and mount.source not in host.untouched:
                 yield f"no longer has {mount.source} on {host.name} at {mount.target}"
     if released and not present:
         yield from lost_protections(released.labels, service.labels)

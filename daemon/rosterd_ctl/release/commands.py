@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Targets
-from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.plan import Request
+from rosterd_ctl.release.reading import project_for
 from rosterd_ctl.release.releaser import Options, Releaser
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import Engine, connect
@@ -31,9 +31,8 @@ def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
         engines = [host.engine for host in releaser.hosts if host.url in (*targets.hosts, *targets.others)]
         with releaser.reading_ahead():
             built, supplies.built = local_images.prepare(supplies.local(), checkout, config, platform_of(engines))
-        supplies.archives.update(sources.archives)
         releaser.open()
-        request = Request(project_of(config, built, sources.mounts), targets.hosts, named)
+        request = Request(project_for(supplies, releaser.seen, built, sources, checkout.folder), targets.hosts, named)
         request = replace(request, doubts=_doubts(checkout, releaser.seen.history))
         containers = [container for state in releaser.seen.states for container in state.containers]
         if any(container.service not in config["services"] for container in containers):

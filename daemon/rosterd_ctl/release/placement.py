@@ -13,6 +13,7 @@ from itertools import combinations
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project.ownership import ownership_of
 from rosterd_ctl.release.history import Layout
 from rosterd_ctl.remote.running import HostState, folder_of
 
@@ -148,6 +149,24 @@ def _refuse_split_data(project: Project, placed: Mapping[str, Sequence[HostState
 def shipped_path(project: str, mount: Mount) -> str:
     """Each content has a folder of its own, so that the old version keeps its files."""
     return f"{folder_of(project)}/{mount.storage}/{mount.digest}/content"
+
+
+def owned_path(project: str, service: Service, mount: Mount) -> str:
+    """Other services and older versions read the shipped files too, so another owner needs another copy."""
+    owned = ownership_of(service, mount)
+    if owned and mount.storage is Storage.SHIPPED:
+        return f"{shipped_path(project, mount)}-{owned.digest}"
+    return shipped_path(project, mount)
+
+
+def device_path(project: str, volume: str, folder: Mount, hosts: Sequence[HostState], layout: Layout) -> str:
+    """Return the path of a volume's device, which is the same on all hosts. Raises Refused."""
+    if folder.storage is Storage.PATH:
+        return folder.source
+    if any(volume in host.volumes for host in hosts):
+        folder = replace(folder, has_local_content=False)
+    known = {source: path for paths in layout.paths.values() for source, path in paths.items()}
+    return known.get(folder.source) or _new_path(project, folder, known, hosts[0])
 
 
 def _paths(

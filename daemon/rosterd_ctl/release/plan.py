@@ -12,6 +12,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
 from rosterd_ctl.release import checks, notes
+from rosterd_ctl.release.continuity import continued
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History
@@ -171,6 +172,7 @@ class _Planner:
             self._project = _to_roll_back(request.project, history)
         else:
             self._project = _to_deploy(request.project, history)
+        self._project = continued(self._project, hosts, history)
         self._services = self._project.services
         self._wanted = Definitions(self._project, place(self._project, request.urls, hosts, history.layout))
         self._placed = self._wanted.placement.hosts

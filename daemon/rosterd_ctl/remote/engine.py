@@ -104,6 +104,9 @@ class Engine:
         """Have Compose create containers until a service has `total`."""
         compose.create(self.environ, document, service, total)
 
+    def objection(self, document: Document) -> str:
+        return compose.objection(self.environ, document)
+
     def tag(self, image: str, name: str) -> None:
         repository, tag = parse_repository_tag(name)
         self.api.tag(image, repository, tag, force=True)

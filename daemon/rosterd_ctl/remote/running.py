@@ -17,6 +17,7 @@ RELEASE: Final = "org.rosterd.release"
 IMAGE: Final = "org.rosterd.image"
 DIGEST: Final = "org.rosterd.digest"
 PEERS: Final = "org.rosterd.peers"
+DETAILS: Final = "org.rosterd.details"
 
 ROOT: Final = "/var/lib/rosterctl"
 

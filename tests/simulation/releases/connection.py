@@ -146,6 +146,9 @@ class FakeEngine(Engine):
     def create(self, document, service, total):
         self.api.compose_create(document, service, total)
 
+    def objection(self, _document):
+        return ""
+
     def save(self, image, file):
         file.write(self.api.save(image))
         file.flush()

@@ -110,7 +110,7 @@ def test_name_never_leads_to_a_port_that_may_be_of_another_database(world, publi
 def test_own_entry_for_a_name_stays(world):
     world.services["db"]["ports"] = [port(5432)]
     world.services["web"]["extra_hosts"] = ["db=10.9.0.1"]
-    assert names_on_second_host(world) == ["db=10.9.0.1"]
+    assert names_on_second_host(world) == ["db:10.9.0.1"]
 
 
 def test_container_of_the_last_version_gets_further_names_only_at_its_next_change(world):

@@ -1,0 +1,39 @@
+"""The configuration of Docker's client on this machine, whose proxy it would give to every new container."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from rosterd_ctl.project.model import Document
+
+_FILE: Final = "config.json"
+
+
+def has_proxy(environ: Mapping[str, str]) -> bool:
+    return bool(_config(environ).get("proxies"))
+
+
+def without_proxy(environ: Mapping[str, str], folder: Path) -> dict[str, str]:
+    """Return variables that lead to the same plugins and logins, but to no proxy. `folder` is new and private."""
+    config = _config(environ)
+    if not config.pop("proxies", None):
+        return dict(environ)
+    for entry in _folder(environ).iterdir():
+        if entry.name != _FILE:
+            (folder / entry.name).symlink_to(entry)
+    (folder / _FILE).write_text(json.dumps(config), "utf-8")
+    return {**environ, "DOCKER_CONFIG": str(folder)}
+
+
+def _folder(environ: Mapping[str, str]) -> Path:
+    return Path(environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute()
+
+
+def _config(environ: Mapping[str, str]) -> Document:
+    try:
+        return dict(json.loads((_folder(environ) / _FILE).read_bytes()))
+    except (OSError, ValueError):  # the client goes on without it too
+        return {}

@@ -1,0 +1,105 @@
+"""Who owns the files that travel, and who may read them. Pure.
+
+A file is closed to others only if its reader is known. A service that starts as root may read it as any user.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable
+from dataclasses import asdict, dataclass, replace
+from typing import Final
+
+from rosterd_ctl.project.model import CONTENT, Mount, Project, Service, Storage
+
+User = tuple[int, int]
+
+_READ_BY_ALL: Final = 0o444
+
+
+@dataclass(frozen=True, slots=True)
+class Ownership:
+    """Of those entries of a mount's archive that `modes` names. A release stores these fields."""
+
+    uid: int
+    gid: int
+    modes: dict[str, int]
+
+    @property
+    def digest(self) -> str:
+        return hashlib.sha256(json.dumps(asdict(self), sort_keys=True).encode()).hexdigest()[:12]
+
+
+def ownership_of(service: Service, mount: Mount) -> Ownership | None:
+    stored = service.options.get("owners", {}).get(mount.target)
+    return Ownership(**stored) if stored else None
+
+
+def stays_readable(service: Service, mount: Mount) -> bool:
+    """Return whether all users of the container can read what is meant to be private."""
+    modes = [mount.access["mode"]] if "mode" in mount.access else mount.modes.values()
+    is_private = any(not mode & 0o004 for mode in modes)
+    owned = ownership_of(service, mount)
+    return is_private and (owned is None or any(mode & 0o004 for mode in owned.modes.values()))
+
+
+def with_owners(project: Project, user_of: Callable[[str], User]) -> Project:
+    """`user_of` has to look into a service's image, so it is asked only where the answer matters."""
+    services = {}
+    for name, service in project.services.items():
+        owners = {}
+        for mount in service.mounts:
+            if owned := _decide(project, service, mount, user_of):
+                owners[mount.target] = asdict(owned)
+        services[name] = service.with_options({"owners": owners}) if owners else service
+    return replace(project, services=services)
+
+
+def _decide(project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
+    if mount.storage is Storage.SEEDED:
+        return _of_writable(project, mount, user_of)
+    if mount.access and CONTENT in mount.modes:
+        return _as_declared(mount, user_of(service.name))
+    private = _private_files(mount)
+    if not private:
+        return None
+    uid, gid = user_of(service.name)
+    has_one_reader = all(user_of(name)[0] == uid for name in _borrowers(project, service))
+    return Ownership(uid, gid, private) if uid and has_one_reader else None
+
+
+def _of_writable(project: Project, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
+    """All services share one copy of it."""
+    readers, writers = set[User](), set[User]()
+    for name, service in project.services.items():
+        for use in (use for use in service.mounts if use.store == mount.store):
+            readers.update(map(user_of, (name, *_borrowers(project, service))))
+            if use.is_writable and user_of(name)[0]:
+                writers.add(user_of(name))
+    if not writers:
+        return None
+    mode = mount.modes[CONTENT] & 0o755 | 0o600
+    if len({uid for uid, _ in writers}) > 1:
+        mode |= 0o666
+    elif len(readers) > 1:
+        mode |= _READ_BY_ALL
+    return Ownership(*min(writers), {CONTENT: mode})
+
+
+def _as_declared(mount: Mount, user: User) -> Ownership:
+    own_uid, own_gid = user
+    uid, gid = mount.access.get("uid", own_uid), mount.access.get("gid", own_gid)
+    mode = mount.access.get("mode", mount.modes[CONTENT] & 0o755 | _READ_BY_ALL)
+    if not own_uid:
+        return Ownership(uid, gid, {CONTENT: mode if "uid" in mount.access else mode | _READ_BY_ALL})
+    can_read_anyway = mode & (0o040 if gid == own_gid else 0o004)
+    return Ownership(uid if can_read_anyway else own_uid, gid, {CONTENT: mode | 0o400})
+
+
+def _private_files(mount: Mount) -> dict[str, int]:
+    return {name: mode | 0o400 for name, mode in mount.modes.items() if not mode & 0o004}
+
+
+def _borrowers(project: Project, service: Service) -> list[str]:
+    return [name for name, other in project.services.items() if service.name in other.attached_to]

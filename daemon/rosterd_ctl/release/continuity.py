@@ -1,0 +1,58 @@
+"""What a service takes over from its last release, so that it makes no difference whose machine deploys. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from rosterd_ctl.project.model import Project, Service
+from rosterd_ctl.project.spelling import portable
+from rosterd_ctl.release.history import History
+from rosterd_ctl.remote.running import Container, HostState
+
+_OF_PROXY: Final = frozenset(("http_proxy", "https_proxy", "ftp_proxy", "all_proxy", "no_proxy"))
+
+
+def continued(project: Project, hosts: Sequence[HostState], history: History) -> Project:
+    services = {}
+    for name, service in project.services.items():
+        spelled = _as_released(service, history.services.get(name))
+        proxy = _client_proxy(service, hosts, history)
+        services[name] = spelled.with_options({"proxy": proxy}) if proxy else spelled
+    return replace(project, services=services)
+
+
+def _as_released(service: Service, released: Service | None) -> Service:
+    """A container's digest covers the spelling of the Compose version that has read the file."""
+    if released is None or portable(_own_keys(service)) != portable(_own_keys(released)):
+        return service
+    others = {key: value for key, value in service.definition.items() if key not in _own_keys(service)}
+    return replace(service, definition=_own_keys(released) | others)
+
+
+def _own_keys(service: Service) -> dict[str, object]:
+    return {key: value for key, value in service.of_container.items() if key != "depends_on"}
+
+
+def _client_proxy(service: Service, hosts: Sequence[HostState], history: History) -> dict[str, dict[str, str]]:
+    """Return, by host, the variables that Docker's client once gave to a service. It may depend on them."""
+    found = {
+        host.name: _added_variables(container, host, history)
+        for host in hosts
+        for container in host.present(service.name)
+    }
+    if not found and service.name in history.services:
+        found = history.services[service.name].options.get("proxy", {})
+    proxy = {}
+    for host_name, variables in found.items():
+        if kept := {name: value for name, value in variables.items() if name not in service.environment}:
+            proxy[host_name] = kept
+    return proxy
+
+
+def _added_variables(container: Container, host: HostState, history: History) -> dict[str, str]:
+    origin = history.project_with(container.service, container.release)
+    of_file = origin.services[container.service].environment if origin else {}
+    own = container.environment.items() - host.image_environments.get(container.image_id, {}).items()
+    return {name: value for name, value in sorted(own) if name.lower() in _OF_PROXY and name not in of_file}

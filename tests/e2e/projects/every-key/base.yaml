@@ -1,0 +1,2 @@
+services:
+  base: {image: with-volume, labels: {inherited: "yes"}}

@@ -1,0 +1,115 @@
+"""Who owns a file, where a path of the laptop lies, and what a running service keeps."""
+
+from dataclasses import replace
+
+import pytest
+
+from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
+from rosterd_ctl.project.ownership import ownership_of, with_owners
+from rosterd_ctl.release.local_paths import fixed_places
+from rosterd_ctl.remote.running import DETAILS
+from tests.unit.ctl.world import World, bind
+
+PROXY = {"HTTP_PROXY": "http://me:secret@proxy"}
+
+
+@pytest.fixture
+def world(tmp_path):
+    return World(tmp_path)
+
+
+def alter(world, service, **fields):
+    """Make a service's container one of 0.5.0."""
+    (container,) = world.hosts["web1"].of(service)
+    labels = {label: value for label, value in container.labels.items() if label != DETAILS}
+    world.remove("web1", service)
+    world.change("web1", containers=(*world.hosts["web1"].containers, replace(container, labels=labels, **fields)))
+
+
+def next_worker(world):
+    return world.plan().wanted.document(world.hosts["web1"], 2)["services"]["worker"]
+
+
+@pytest.mark.parametrize(
+    ("storage", "mode", "access", "users", "expected"),
+    [
+        (Storage.SHIPPED, 0o644, {}, [8], None),
+        (Storage.SHIPPED, 0o600, {}, [8], (8, 0o600)),
+        (Storage.SHIPPED, 0o600, {}, [0], None),
+        (Storage.SHIPPED, 0o644, {"mode": 0o400}, [0], (0, 0o444)),
+        (Storage.SHIPPED, 0o644, {"mode": 0o400}, [8], (8, 0o400)),
+        (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o400}, [0], (9, 0o400)),
+        (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o400}, [8], (8, 0o400)),
+        (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o440}, [8], (9, 0o440)),
+        (Storage.SEEDED, 0o644, {}, [0], None),
+        (Storage.SEEDED, 0o600, {}, [8], (8, 0o600)),
+        (Storage.SEEDED, 0o600, {}, [0, 8], (8, 0o644)),
+        (Storage.SEEDED, 0o644, {}, [8, 9], (8, 0o666)),
+    ],
+)
+def test_file_is_closed_only_to_those_who_do_not_need_it(storage, mode, access, users, expected):
+    mount = Mount(storage, "key", "/key", storage is Storage.SEEDED, access=access, modes={"content": mode})
+    services = {str(uid): Service(str(uid), {}, Image("app", "one"), (mount,)) for uid in users}
+    project = with_owners(Project("shop", services), lambda name: (int(name), int(name)))
+    for service in project.services.values():
+        owned = ownership_of(service, mount)
+        assert (owned and (owned.uid, owned.modes["content"])) == expected
+
+
+@pytest.mark.parametrize("is_of_old_client", [True, False])
+def test_required_source_waits_only_with_an_old_container(world, is_of_old_client):
+    world.services["worker"]["volumes"] = [bind("/disk", "/data")]
+    world.deploy()
+    if is_of_old_client:
+        alter(world, "worker")
+    world.services["worker"]["volumes"][0]["bind"] = {"create_host_path": False}
+    assert world.plan().is_empty == is_of_old_client
+    assert any("next change" in note for note in world.plan().notes) == is_of_old_client
+    assert next_worker(world)["volumes"][0]["bind"] == {"create_host_path": False}
+
+
+def test_volume_that_hides_a_borrowed_one_goes_at_the_next_change(world):
+    world.images["backup"] = Image("backup", "b", volumes=("/pg", "/own"))
+    world.services["worker"] = {"image": "backup", "volumes_from": ["db:ro"]}
+    world.deploy()
+    alter(world, "worker", mounts={"/pg": Mount(Storage.VOLUME, "empty", "/pg")})
+    world.change("web1", volumes={"empty": {}})
+    assert world.plan("worker").is_empty
+    assert any("volumes_from" in note for note in world.plan().notes)
+    assert [volume["target"] for volume in next_worker(world)["volumes"]] == ["/own"]
+
+
+def test_running_service_keeps_the_clients_proxy_until_the_file_decides(world):
+    world.deploy()
+    alter(world, "worker", environment=PROXY)
+    plan = world.plan()
+    assert plan.is_empty
+    assert "HTTP_PROXY" in str(plan.notes)
+    assert "secret" not in str(plan.notes)
+    assert next_worker(world)["environment"] == PROXY
+    world.services["worker"]["environment"] = {"HTTP_PROXY": ""}
+    assert next_worker(world)["environment"] == {"HTTP_PROXY": ""}
+
+
+def test_proxy_that_leaves_the_file_is_not_kept(world):
+    world.services["worker"]["environment"] = PROXY
+    world.deploy()
+    del world.services["worker"]["environment"]
+    assert next_worker(world)["environment"] == {}
+
+
+def test_data_stays_in_the_home_of_whoever_has_deployed_first(world):
+    world.services["worker"]["volumes"] = [bind("/home/ann/data", "/data")]
+    world.deploy()
+    world.change("web1", volumes={"shop_db": {"Options": {"device": "/home/ann/shop/db"}}})
+    running, inside, existing, new = (
+        LocalPath(f"~/{name}", f"/home/bob/{name}", "worker", f"/{name}") for name in ("data", "data/in", "old", "new")
+    )
+    device = LocalPath("db", "/home/bob/shop/db", volume="shop_db")
+    paths = [running, inside, existing, new, device]
+    assert fixed_places(paths, list(world.hosts.values()), world.history, lambda path: path == "/home/bob/old") == {
+        running: "/home/ann/data",
+        inside: "/home/ann/data/in",
+        existing: "/home/bob/old",
+        device: "/home/ann/shop/db",
+    }
