@@ -123,10 +123,7 @@ class Definitions:
         # The old container has the name until the release is kept.
         if (name := definition.pop("container_name", "")) and "networks" in definition:
             networks = definition["networks"]
-            # Compose 2.26 drops the service's address once its network has any key.
-            has_one_address = "mac_address" in definition and len(networks) == 1
-            plain = {"mac_address": definition["mac_address"]} if has_one_address else {}
-            definition["networks"] = {key: _with_alias(network or plain, name) for key, network in networks.items()}
+            definition["networks"] = {key: _with_alias(network or {}, name) for key, network in networks.items()}
         return definition
 
     def _extra_hosts(self, service: Service, host: HostState) -> list[str]:

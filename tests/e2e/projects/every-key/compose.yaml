@@ -46,6 +46,7 @@ services:
     isolation: default
     labels: {empty: "", price: "5$$"}
     logging: {driver: json-file, options: {max-size: 1m, max-file: "2"}}
+    mac_address: 02:42:ac:11:00:09
     mem_limit: 1g
     mem_reservation: 64m
     mem_swappiness: 0
@@ -108,7 +109,6 @@ services:
       restart_policy: {condition: on-failure, max_attempts: 2, delay: 5s}
       update_config: {order: stop-first}
     links: ["most:linked"]
-    mac_address: 02:42:ac:11:00:09
     platform: linux
     volumes: [{type: tmpfs, target: /scratch, tmpfs: {size: 1m, mode: 0o1770}}]
     volumes_from: ["most:ro"]
