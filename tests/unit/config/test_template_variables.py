@@ -422,3 +422,12 @@ class TestDigest:
         ]
         assert all(f"description rosterd:{digest}\n" in text for text in texts)
         assert len(set(texts)) == 3
+
+
+def test_services_whose_checks_were_slowed_come_last(shipped: Template) -> None:
+    """A new worker checks its servers in the order of the file."""
+    factors = {"large": 16, "small": 1, "new": 1}
+    services = [ServiceSettings(name=name, hosts=(f"{name}.example.org",)) for name in factors]
+    backends = [Backend(name, (WEB_1,), factor) for name, factor in factors.items()]
+    text = render(shipped, "digest", PROXY, services, backends)
+    assert re.findall(r"(?m)^backend (\w+) from", text) == ["small", "new", "large"]
