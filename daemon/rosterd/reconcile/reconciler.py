@@ -202,13 +202,14 @@ class Reconciler:
         await self._observe()
         now = self._clock()
         await self._track_health(now)
-        outcome = await self._decide(now)
-        if outcome is None:
+        snapshot = self.agent.snapshot
+        goal = await self._find_goal(now)
+        if self.agent.snapshot is not snapshot:
+            # The first list of a burst has only some of its members, which would get all the waiting requests.
+            goal = await self._find_goal(now)
+        if goal is None:
             self.config_updater.cancel_reload()
             return
-        await self.acme.prepare(outcome.revision.settings)
-        await self.certificates.prepare(outcome.revision.settings)
-        goal = await self._commit(outcome, now)
         planned = await self._plan(goal, now)
         await self._apply(planned, goal)
 
@@ -286,6 +287,14 @@ class Reconciler:
         self._journal.overrides_changed(before, self.decider.overrides)
 
     # --- decide ----------------------------------------------------------------------------------------------------
+
+    async def _find_goal(self, now: float) -> Goal | None:
+        outcome = await self._decide(now)
+        if outcome is None:
+            return None
+        await self.acme.prepare(outcome.revision.settings)
+        await self.certificates.prepare(outcome.revision.settings)
+        return await self._commit(outcome, now)
 
     async def _decide(self, now: float) -> Outcome | None:
         """Return the desired state; None if too little is known yet, or the template fails with these members."""

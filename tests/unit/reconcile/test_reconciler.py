@@ -15,6 +15,7 @@ from rosterd.model import AdminState, Reload, Runtime, Snapshot
 from testbed.members import record
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, Loop, blueprint, loop_beside_haproxy
+from tests.support.waiting import until
 
 DEPENDS_ON_SERVERS = "backend by_hand\n    fullconn {{ services[0].servers | length + 1 }}\n"
 FAILS_WITH_WEB_9 = "{% for server in services[0].servers if server.name == 'web-9' %}{{ absent }}{% endfor %}\n"
@@ -74,6 +75,19 @@ async def test_join_adds_a_server_and_gives_it_weight_after_its_first_check(loop
     await loop.turns(2)
     assert served(loop)["web-2"] == 100
     assert loop.reconciler.config_updater.reloads == 1, "no reload but the first"
+
+
+async def test_members_that_join_while_a_pass_renders_are_added_by_that_pass(loop: Loop) -> None:
+    await loop.turns(3)
+    members, texts = [record(f"web-{number}", f"10.0.0.{number}") for number in (1, 2, 3)], loop.renderer.texts
+    loop.members(*members[:2])
+    loop.renderer.gate.clear()
+    turn = asyncio.create_task(loop.turns(1))
+    await until(lambda: loop.renderer.texts > texts)
+    loop.members(*members)
+    loop.renderer.gate.set()
+    await turn
+    assert served(loop).keys() == {"web-1", "web-2", "web-3"}
 
 
 async def test_first_failed_check_is_noticed_before_the_server_goes_down(tmp_path: Path) -> None:
