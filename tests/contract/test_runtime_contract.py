@@ -41,6 +41,7 @@ from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected,
 from rosterd.proxy.runtime_api.master import version_of
 from rosterd.proxy.runtime_api.worker import PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
+from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.reconcile.state import HAProxyState
 from rosterd.settings import ProxySettings, ServiceSettings
@@ -674,3 +675,20 @@ async def test_requests_are_counted_although_a_frontend_has_the_name_of_the_serv
     finally:
         haproxy.stop()
     assert running.sessions == {("nodes", "web"): 0}
+
+
+async def test_probe_passes_in_maintenance_and_keeps_rising(checking: Subject, web: WebServer) -> None:
+    """At full health it would repeat its check at its short `inter`."""
+    server, runtime = server_at(web.address, web.port), runtime_of(checking)
+    options = probes.options_of((*CHECK, "rise", "1"), has_cookies=False)
+    assert await results_of(checking, *probes.next_steps("nodes", server, options, None, 0.0)) == [Done()]
+
+    async def has_passed() -> bool:
+        return probes.has_passed((await observe(runtime)).probes["nodes", "web"], server)
+
+    await until(has_passed)
+    _, header, row = (await runtime.ask("show servers state")).strip().splitlines()
+    shown = dict(zip(header.split()[1:], row.split(), strict=True))
+    assert shown["srv_admin_state"] == "1"
+    if version_of((await observe(runtime)).version) < (3, 1):  # later versions start a check at full health
+        assert int(shown["srv_check_health"]) < int(options[options.index("rise") + 1])

@@ -110,15 +110,21 @@ def commands_of(actions: Sequence[Action]) -> Iterator[tuple[int, str]]:
 
     Servers that are added in a row get their weights together, at the end. HAProxy runs one command in each turn of its
     event loop, and the turns become long once a first server lets the waiting requests in.
+
+    Probes that have passed are deleted after everything else, since each deletion waits until all threads are idle.
     """
+    deletions = []
     for _, row in groupby(enumerate(actions), key=lambda item: isinstance(item[1], AddServer)):
         weights = []
         for position, action in row:
             lines = list(lines_of(action))
             if isinstance(action, AddServer) and lines[-1] == _weight_line(action):
                 weights.append((position, lines.pop()))
+            elif isinstance(action, RemoveProbe) and action.marks_up:
+                deletions.append((position, lines.pop()))
             yield from ((position, line) for line in lines)
         yield from weights
+    yield from deletions
 
 
 def _of_server(action: ServerChange, label: str) -> tuple[str, ...]:

@@ -55,6 +55,7 @@ from rosterd.model import (
 )
 from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text import add_server
+from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.dirty_set import DirtySet
 
@@ -65,6 +66,9 @@ NEXT_STEP = "the next step"
 MAX_SLICED_SHARE = 0.1
 """New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
 replace the old servers, the first slice would otherwise get all the traffic."""
+
+MAX_SLICED = 300
+"""A reload takes as long as about this many additions, whatever the size of a large backend: both grow with it."""
 
 _HAVE_CHECK = frozenset({"check", "agent-check"})
 """Options with which a new server gets no request at first."""
@@ -82,6 +86,8 @@ class PlanningContext:
     """Since when each undesired server gets no new requests."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when the first check of a server has been due without beginning."""
+    overtaken: Container[ServerKey] = ()
+    """Those of them whose check HAProxy has skipped, since it has begun that of a server which was added later."""
     lost: frozenset[ServerKey] = frozenset()
     """Servers that are down although they respond, because they never responded to HAProxy's running check."""
     refused: Mapping[Action, str] = field(default_factory=dict)
@@ -179,7 +185,8 @@ class RuntimeStep:
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
         limit = max_additions(len(found))
-        if len(new) > max(limit, MAX_SLICED_SHARE * len(backend.servers)):
+        limit_in_slices = min(MAX_SLICED, MAX_SLICED_SHARE * len(backend.servers))
+        if len(new) > max(limit, limit_in_slices):
             detail = f"{backend.service}: {len(new)} servers to add, a reload is faster"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
@@ -289,15 +296,16 @@ class RuntimeStep:
         since = context.unchecked.get(key)
         if since is None or found.rising:  # a server that is down needs `rise` checks of its own
             return
-        if key in self._running.probes or min(context.now, context.polled_at) >= since + context.check_s:
+        is_late = min(context.now, context.polled_at) >= since + context.check_s
+        if is_late or key in context.overtaken or key in self._running.probes:
             self._unused_probes.discard(key)
             self._probe(service, server, context.now - since)
 
     def _probe(self, service: str, server: Server, waited_s: float) -> None:
         addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
-        if addition.obstacle:
-            return
         options = probes.options_of(addition.options, has_cookies=service in self._context.cookies)
+        if addition.obstacle or len(options) > MAX_OPTIONS:
+            return
         steps = probes.next_steps(service, server, options, self._running.probes.get((service, server.name)), waited_s)
         if steps:
             self._new_probes[service] += 1

@@ -447,6 +447,7 @@ class Planner:
         self._text = text_of(desired, pid)
         if running is None:
             return "it does not answer on its runtime socket"
+        self.transitions.note_reload(running)
         left = differences_left(desired, running)
         self._left = desired.text, frozenset(left)
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
@@ -473,6 +474,7 @@ class Planner:
                 now,
                 departed=transitions.departed,
                 unchecked=transitions.unchecked,
+                overtaken=transitions.overtaken,
                 lost=worker.lost_checks,
                 refused=worker.refused,
                 polled_at=worker.polled_at,

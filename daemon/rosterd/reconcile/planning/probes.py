@@ -24,7 +24,11 @@ MAX_INTERVAL_S: Final = 1.0
 """HAProxy also takes `inter` as a timeout of the check. So a probe that has timed out is replaced by one whose interval
 is the time that the server has waited by then."""
 
-_NOT_COPIED: Final = frozenset({"cookie", "guid", "inter"})
+_CALM_AFTER_PASSING: Final = ("rise", "100", "fastinter", "1s")
+"""A probe that has passed is still rising, so `fastinter` applies. At their short `inter`, a few dozen probes would
+take a whole core, and a later timeout could overwrite the result."""
+
+_NOT_COPIED: Final = frozenset({"cookie", "guid", "inter", "rise", "fastinter"})
 
 
 def has_passed(probe: Probe | None, server: Server) -> bool:
@@ -33,7 +37,7 @@ def has_passed(probe: Probe | None, server: Server) -> bool:
 
 def options_of(server_options: Options, *, has_cookies: bool) -> Options:
     """Return the options of a probe, apart from `inter`, from those with which its server is added."""
-    options = []
+    options = list[str](_CALM_AFTER_PASSING)
     words = iter(server_options)
     for word in words:
         if word in _NOT_COPIED:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
+from itertools import dropwhile
 
 from rosterd.model import (
     Action,
@@ -25,9 +26,13 @@ class Transitions:
         self.departed: Mapping[ServerKey, float] = {}
         """The time since which a server that is not desired gets no new requests."""
         self.unchecked: Mapping[ServerKey, float] = {}
-        """The time since which the first check of a server has been due without beginning."""
+        """The time since which the first check of a server has been due without beginning, so it may be skipped."""
         self._without_result: Mapping[ServerKey, float] = {}
         """The time since which the first check of a server has had no result, whether or not it has begun."""
+        self._last_added: list[ServerKey] = []
+        """The servers with a check in the last batch that added any, in their order."""
+        self._queued: Container[ServerKey] = ()
+        """The servers that have awaited their first check since a reload."""
         self.dirty = DirtySet()
 
     def note(self, desired: Desired, running: Running, now: float) -> None:
@@ -37,24 +42,45 @@ class Transitions:
         """
         self.dirty = self.dirty.after(desired, running)
         departed, unchecked, without_result = {}, {}, {}
+        queued = set()
         for key, wanted, server in self.dirty.running:
             if wanted is None:
                 serves = server.weight > 0 and server.state is AdminState.READY
                 departed[key] = now if serves else self.departed.get(key, now)
             if awaits_check(server):
-                unchecked[key] = self.unchecked.get(key, now)
+                if key in self._queued and not server.check_off:
+                    queued.add(key)
+                else:
+                    unchecked[key] = self.unchecked.get(key, now)
             if not server.checked:
                 without_result[key] = self._without_result.get(key, now)
         self.departed, self.unchecked, self._without_result = departed, unchecked, without_result
+        self._queued = queued
+
+    @property
+    def overtaken(self) -> frozenset[ServerKey]:
+        """The unchecked servers that were added before a server whose check has begun. Checks fall due in order."""
+        earlier = dropwhile(self.unchecked.__contains__, reversed(self._last_added))
+        return frozenset(self.unchecked).intersection(earlier)
 
     def slow_first_checks(self, now: float) -> frozenset[ServerKey]:
         return frozenset(key for key, since in self._without_result.items() if now >= since + SLOW_CHECK_S)
 
     def note_actions(self, done: Iterable[Action], now: float) -> None:
         """HAProxy times a first check from the addition, which comes before the first plan with that server."""
-        added = {(action.service, action.name): now for action in done if isinstance(action, AddServer)}
-        if added:
+        additions = (action for action in done if isinstance(action, AddServer) and "check" in action.options)
+        if added := {(action.service, action.name): now for action in additions}:
             self.unchecked = {**self.unchecked, **added}
+            self._last_added = list(added)
+
+    def note_reload(self, running: Running) -> None:
+        """A new worker skips no check. One that is late waits behind thousands of others, and so would a probe."""
+        self._queued = {
+            (service, name)
+            for service, servers in running.backends.items()
+            for name, server in servers.items()
+            if awaits_check(server)
+        }
 
     def forget(self) -> None:
         """In reload mode no server is on its way in or out."""

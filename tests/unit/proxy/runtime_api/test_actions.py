@@ -21,6 +21,7 @@ from rosterd.model import (
     EnableChecks,
     HostChange,
     RemoveBackend,
+    RemoveProbe,
     RemoveServer,
     Server,
     SetEndpoint,
@@ -244,3 +245,15 @@ def test_servers_added_in_a_row_get_their_weights_together_and_before_the_next_a
     ]
     for position, action in enumerate(actions):
         assert tuple(line for owner, line in commands if owner == position) == lines_of(action)
+
+
+def test_servers_are_marked_up_before_their_probes_are_deleted():
+    """The probe of `b` has not passed, and must make room for its replacement at once."""
+    actions = [RemoveProbe("nodes", name, marks_up=name != "b") for name in "abc"]
+    assert list(commands_of(actions)) == [
+        (0, "set server nodes/a health up"),
+        (1, "del server nodes/rosterd:probe:b"),
+        (2, "set server nodes/c health up"),
+        (0, "del server nodes/rosterd:probe:a"),
+        (2, "del server nodes/rosterd:probe:c"),
+    ]

@@ -209,6 +209,13 @@ def test_server_whose_first_check_was_skipped_gets_a_probe(idle: RunningServer) 
     assert actions(compare(wanted, with_probe(found, ProbeResult.PENDING), SKIPPED)) == []
 
 
+def test_server_gets_no_probe_whose_command_would_be_too_long() -> None:
+    text = f"backend nodes\n    server web-1 10.0.0.1:80 id 1 check{' maxconn 9' * 24}\n"
+    wanted = parsed_desired("digest", (Backend("nodes", (server(1),)),), text)
+    assert list(map(type, actions(compare(wanted, running(), SKIPPED)))) == [AddServer]
+    assert actions(compare(wanted, running(UNTRIED), SKIPPED)) == []
+
+
 def test_server_of_a_large_backend_comes_with_its_probe() -> None:
     others = [replace(server(2), name=f"other-{number}", id=100 + number) for number in range(LARGE_BACKEND)]
     wanted, there = desired(server(1), *others), list(map(shown, others))
@@ -300,6 +307,13 @@ def test_many_joins_beside_far_more_servers_are_added_in_slices_after_the_drains
     assert [each.name for each in additions] == [each.name for each in everyone[3_000 : 3_000 + limit]]
     assert sum(what == NEXT_STEP for _, what in waits(plan)) == 300 - limit
     assert isinstance(compare(desired(*everyone[3_000:]), worker, PlanningContext()), Reload)
+
+
+def test_hundreds_of_joins_are_a_reload_however_large_the_backend() -> None:
+    everyone = [replace(server(1), name=f"web-{number}", id=number) for number in range(1, 3_302)]
+    plan = compare(desired(*everyone[1:]), running(*map(shown, everyone[:3_000])), PlanningContext())
+    assert isinstance(plan, Reload)
+    assert plan.actions == (SetWeight("nodes", "web-1", 0),)
 
 
 def test_many_servers_whose_first_check_was_skipped_are_probed_in_slices() -> None:

@@ -232,6 +232,27 @@ def test_first_check_counts_as_skipped_after_its_spread(now, worker, is_probed) 
     assert [type(action) for action in plan.actions] == ([AddProbe] if is_probed else [])
 
 
+def test_check_that_a_later_one_has_overtaken_counts_as_skipped_at_once() -> None:
+    turns, wanted = Turns().reloaded(outcome(1)), outcome(1, 2, 3, 4)
+    additions = turns.plan(wanted, runs(outcome(1))).plan.actions
+    turns.inputs.note_actions(tuple(replace(action, options=("check",)) for action in additions), wanted.desired, 0.0)
+    checked, untried = runs(wanted), runs(wanted, up=False, checked=False, stopping=True).backends["nodes"]
+    _, second, _, last = untried
+    servers = {**checked.backends["nodes"], second: untried[second], last: untried[last]}
+    (probe,) = turns.plan(wanted, replace(checked, backends={"nodes": servers})).plan.actions
+    assert (type(probe), probe.name) == (AddProbe, second)
+
+
+@pytest.mark.parametrize("was_disabled", [False, True])
+def test_server_that_a_reload_brings_gets_a_probe_only_if_its_check_was_disabled(was_disabled) -> None:
+    turns, wanted = Turns(), outcome(1)
+    untried = {"up": False, "checked": False, "stopping": True}
+    turns.inputs.note_reload(wanted.desired, 1, runs(wanted, **untried))
+    turns.plan(wanted, runs(wanted, **untried, check_off=was_disabled), 10.0)
+    plan = turns.plan(wanted, runs(wanted, **untried), 12.0).plan
+    assert [type(action) for action in plan.actions] == ([AddProbe] if was_disabled else [])
+
+
 def test_server_is_removed_when_the_drain_time_since_the_first_plan_is_over() -> None:
     """It is removed earlier if its requests have ended."""
     turns = Turns().reloaded(outcome(1))
