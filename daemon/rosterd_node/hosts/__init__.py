@@ -4,6 +4,8 @@ docs/guide/hosts.md is the manual, and docs/project/design.md has the reasons.
 
 The registrar has the Docker socket and listens on nothing. It reports the labelled containers to the host's `agent`,
 which has no Docker socket. The agent runs Serf, gives each container a port of the host (`inventory`, `firewall`), and
-serves the list of them to the balancers (`listing`, `tls`). `setup` is what compose/rosterd-host runs in the image, and
-`config` is what it stores.
+serves the list of them to the balancers (`listing`, `tls`).
+
+compose/rosterd-host starts `lifecycle`, which has the `runner` run the `containers`. `setup` has the steps that need no
+Docker, and `config` is what they store.
 """

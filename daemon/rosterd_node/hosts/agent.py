@@ -261,6 +261,8 @@ class Agent:
             "awaited_balancers": sorted({split_endpoint(each, 0)[0] for each in balancers} - heard),
             "hosts": [[each.tags[listing.HOST], each.endpoint] for each in alive if listing.HOST in each.tags],
         }
+        if refusal := self._warnings.get("host.balancer_refused"):  # an older registrar rejects a field that is new
+            status["refused_balancer"] = refusal
         return json.dumps(status)
 
     def _retire(self, short_ids: Sequence[str]) -> str:

@@ -36,6 +36,8 @@ class Status:
     """Whether the registrar has reported."""
     awaited_balancers: list[str] = field(default_factory=list)
     """The addresses of the alive balancers that have not read the list."""
+    refused_balancer: str = ""
+    """The warning that a balancer comes from an address which the firewall does not admit. It fails a join."""
 
 
 def status() -> Status:

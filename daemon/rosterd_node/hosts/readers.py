@@ -13,9 +13,6 @@ from rosterd_node.hosts.listing import LONG_POLL_S
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
 
-NOT_ADMITTED = "is not admitted to the containers"
-"""Marks the warning that fails a join."""
-
 GONE_AFTER_S = 2 * LONG_POLL_S
 GOSSIP_WITHIN_S = 4.0
 """A new balancer may read the list before this host has heard of it."""
@@ -49,7 +46,8 @@ class Readers:
 
 def other_source(balancer: str, source: str, host: str) -> str:
     return (
-        f"the balancer at {balancer} reaches {host} from {source}, as through a VPN or NAT, and {NOT_ADMITTED}: "
+        f"the balancer at {balancer} reaches {host} from {source}, as through a VPN or NAT, "
+        "and is not admitted to the containers: "
         f"if {source} is its own address, run `rosterd-host up --address {source}` on the balancer's host; "
         "otherwise route between the hosts without NAT"
     )

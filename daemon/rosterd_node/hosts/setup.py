@@ -1,4 +1,4 @@
-"""`python -m rosterd_node.hosts.setup`: the steps of compose/rosterd-host that need more than Docker's command.
+"""The steps of `lifecycle` that need no Docker. Released scripts run them as `python -m rosterd_node.hosts.setup`.
 
 It runs in the host's network, with the host's volume. Secrets come on standard input.
 """
@@ -16,6 +16,7 @@ import sys
 import time
 from dataclasses import replace
 from ipaddress import IPv4Address
+from typing import TYPE_CHECKING
 
 from rosterd_node import join_token
 from rosterd_node.agent_settings import keys_of
@@ -26,6 +27,9 @@ from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.own_address import IPV6_ADDRESSES, has_outer_ipv6, is_private, outer_addresses, own_address, source_of
 from rosterd_node.serf_agent import is_own
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,39}")
 TOKEN_VALID_S = 24 * 3600
 MAX_SEEDS = 3
@@ -33,33 +37,36 @@ READY_WITHIN_S = 30.0
 READ_WITHIN_S = 15.0
 """In this time the agent also notices a balancer that comes from another address."""
 REACH_WITHIN_S = 3.0
-POLL_S = 0.1
+POLL_S = 0.05
 
 OPEN_PORTS = f"open the ports {config.GOSSIP_PORT} to {config.LIST_PORT}, TCP and UDP, between the hosts"
 
 
-def init(options: argparse.Namespace) -> None:
+def init(name: str, address: str, settings: str) -> None:
     """Store the configuration of a new cluster's first host."""
-    _create(options, (), base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode(), options.settings)
+    _create(
+        HostConfig(name, address, (), settings, ipv6=True), base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
+    )
 
 
-def join(options: argparse.Namespace) -> None:
-    """Store the configuration of a further host, and print the ACME account key if the token is for a balancer."""
+def join(name: str, address: str, settings: str) -> str:
+    """Store the configuration of a further host, and return the ACME account key if the token is for a balancer."""
     token = join_token.read(sys.stdin.buffer, time.time())
     if not any(map(_is_reachable, token.seeds)):
         raise HostError(f"no connection to {' or '.join(token.seeds)}: see that the host runs, and {OPEN_PORTS}")
-    _create(options, token.seeds, token.key, options.settings if token.account_key else "")
-    sys.stdout.write(token.account_key)
+    _create(HostConfig(name, address, token.seeds, settings if token.account_key else "", ipv6=True), token.key)
+    return token.account_key
 
 
-def _create(options: argparse.Namespace, seeds: tuple[str, ...], key: str, settings: str, *, ipv6: bool = True) -> None:
+def _create(wanted: HostConfig, key: str) -> None:
+    """An empty name or address is detected, and IPv6 stays on only if the host has it."""
     if config.CONFIG.exists():
         raise HostError("this host is in a cluster already: `rosterd-host up` starts it, and `leave` takes it out")
-    name = options.name or socket.gethostname().partition(".")[0]
+    name = wanted.name or socket.gethostname().partition(".")[0]
     if not NAME.fullmatch(name):
         raise HostError(f"{name!r} cannot name a host: give --name with up to 40 letters, digits and '-'")
-    address = _checked_address(options.address or own_address(seeds, outer_addresses()) or "")
-    _require_free_ports(address, is_balancer=bool(settings))
+    address = _checked_address(wanted.address or own_address(wanted.seeds, outer_addresses()) or "")
+    _require_free_ports(address, is_balancer=bool(wanted.settings))
     keyring = json.dumps([key])
     try:
         keys_of(keyring)
@@ -67,7 +74,7 @@ def _create(options: argparse.Namespace, seeds: tuple[str, ...], key: str, setti
         raise HostError("the token has no valid key: copy the whole word") from None
     config.write_durably(config.KEYRING, keyring)
     config.write_durably(config.KEY, key)
-    HostConfig(name, address, seeds, settings, ipv6 and has_outer_ipv6()).write()
+    replace(wanted, name=name, address=address, ipv6=wanted.ipv6 and has_outer_ipv6()).write()
 
 
 def _checked_address(address: str) -> str:
@@ -102,55 +109,56 @@ def _is_reachable(seed: str) -> bool:
     return True
 
 
-def restored(options: argparse.Namespace) -> None:
+def restored(address: str, settings: str) -> None:
     """Fit the files of a backup to this host. It keeps the name and the peers, and gives out other ports."""
     before = HostConfig.read()
     stored = config.read_stored(config.INVENTORY) or {"peers": {}}
     others = [peer for peer in stored["peers"] if split_endpoint(peer, 0)[0] != before.address]
-    address = options.address or (before.address if is_own(before.address) else "")
+    address = address or (before.address if is_own(before.address) else "")
     config.CONFIG.unlink()
     config.INVENTORY.unlink(missing_ok=True)
     seeds = tuple(dict.fromkeys(split_endpoint(seed, 0)[0] for seed in (*before.seeds, *others)))
     key = keys_of(config.KEYRING.read_text(encoding="utf-8"))[0]
-    _create(argparse.Namespace(name=before.name, address=address), seeds, key, options.settings, ipv6=before.ipv6)
+    _create(replace(before, address=address, seeds=seeds, settings=settings), key)
 
 
-def add_balancer(options: argparse.Namespace) -> None:
+def add_balancer(settings: str) -> None:
     """Note that this host runs a balancer. It stays in the cluster, and so keeps its ports and drains."""
-    replace(HostConfig.read(), settings=options.settings).write()
+    replace(HostConfig.read(), settings=settings).write()
 
 
-def describe(options: argparse.Namespace) -> None:
-    """Print the name, the address and the folder of the settings, after a change of the last two if they are given.
-
-    The state of IPv6 has a second line, which the script of 0.4.0 does not read.
-    """
+def change(address: str, settings: str) -> HostConfig:
+    """Store the address and the folder of the settings, if they are given."""
     before = HostConfig.read()
-    if options.settings and not before.settings:
+    if settings and not before.settings:
         raise HostError("this host has no balancer: leave, and join with a token of `rosterd-host token --balancer`")
-    address = _checked_address(options.address) if options.address else before.address
-    host = replace(before, address=address, settings=options.settings or before.settings)
+    address = _checked_address(address) if address else before.address
+    host = replace(before, address=address, settings=settings or before.settings)
     if host != before:
         host.write()
-    print(host.name, host.address, host.settings)  # noqa: T201
-    print(_ipv6_state(host))  # noqa: T201
+    return host
 
 
-def _ipv6_state(host: HostConfig) -> str:
+def _description(host: HostConfig) -> str:
+    """The state of IPv6 has a second line, which the script of 0.4.0 does not read."""
+    return f"{host.name} {host.address} {host.settings}\n{ipv6_state(host)}\n"
+
+
+def ipv6_state(host: HostConfig) -> str:
     if host.ipv6 and IPV6_ADDRESSES.exists():
         return "on"
     return "available" if has_outer_ipv6() else "absent"
 
 
-def wait(options: argparse.Namespace) -> None:
+def wait(*, has_joined: bool) -> None:
     """Wait until the agent and the registrar work, and after a join until the balancers have reached this host."""
     host, give_up_at = HostConfig.read(), time.monotonic() + READY_WITHIN_S
-    while reason := _why_not_ready(host, has_joined=options.joined):
+    while reason := _why_not_ready(host, has_joined=has_joined):
         if time.monotonic() > give_up_at:
             raise HostError(reason)
         time.sleep(POLL_S)
     warnings = []
-    if options.joined:
+    if has_joined:
         warnings += _await_balancers()
     status = agent_client.status()
     warnings += status.warnings
@@ -164,9 +172,8 @@ def _await_balancers() -> list[str]:
     """Return a warning for each balancer that does not read the list. One may be down, or serve no Docker hosts."""
     give_up_at = time.monotonic() + READ_WITHIN_S
     while (status := _sound_status()).awaited_balancers and time.monotonic() < give_up_at:
-        for warning in status.warnings:
-            if readers.NOT_ADMITTED in warning:
-                raise HostError(warning)
+        if status.refused_balancer:
+            raise HostError(status.refused_balancer)
         time.sleep(POLL_S)
     awaited = status.awaited_balancers
     return [f"the balancer at {each} does not read the list of containers: {OPEN_PORTS}" for each in awaited]
@@ -218,8 +225,8 @@ def _missing_member(host: HostConfig, status: agent_client.Status, *, has_joined
     return ""
 
 
-def token(options: argparse.Namespace) -> None:
-    """Print a token. That for a balancer carries the ACME account key from standard input."""
+def token(account_key: str = "") -> str:
+    """That for a balancer carries the ACME account key."""
     host = HostConfig.read()
     seeds = [host.address]
     with contextlib.suppress(OSError):
@@ -230,32 +237,36 @@ def token(options: argparse.Namespace) -> None:
         seeds=tuple(dict.fromkeys(seeds))[:MAX_SEEDS],
         key=keys_of(config.KEYRING.read_text(encoding="utf-8"))[0],
         expires=int(time.time() + TOKEN_VALID_S),
-        account_key=sys.stdin.read() if options.balancer else "",
+        account_key=account_key,
     )
-    print(join_token.encode(made))  # noqa: T201
+    return join_token.encode(made)
 
 
-def rules(_options: argparse.Namespace) -> None:
-    """Print the firewall rules."""
+def _rules() -> str:
     text = firewall.present_rules()
     if not text:
         raise HostError("no rules are set: see `docker logs rosterd-agent`")
-    sys.stdout.write(text)
+    return text
 
 
-def empty(_options: argparse.Namespace) -> None:
+def empty() -> None:
     """Have the agent list no container, once the registrar is gone, so that the balancers remove the servers."""
     agent_client.report((), {})
 
 
-def remove_rules(_options: argparse.Namespace) -> None:
-    """Remove the firewall rules."""
-    firewall.remove()
-
-
 def main() -> int:
-    functions = (init, join, restored, add_balancer, describe, wait, token, rules, empty, remove_rules)
-    steps = {step.__name__: step for step in functions}
+    steps: dict[str, Callable[[], str | None]] = {
+        "init": lambda: init(options.name, options.address, options.settings),
+        "join": lambda: join(options.name, options.address, options.settings),
+        "restored": lambda: restored(options.address, options.settings),
+        "add_balancer": lambda: add_balancer(options.settings),
+        "describe": lambda: _description(change(options.address, options.settings)),
+        "wait": lambda: wait(has_joined=options.joined),
+        "token": lambda: token(sys.stdin.read() if options.balancer else "") + "\n",
+        "rules": _rules,
+        "empty": empty,
+        "remove_rules": firewall.remove,
+    }
     parser = argparse.ArgumentParser(prog="rosterd-host")
     parser.add_argument("step", choices=steps)
     for option in ("--name", "--address", "--settings"):
@@ -264,7 +275,7 @@ def main() -> int:
         parser.add_argument(flag, action="store_true")
     options = parser.parse_args()
     try:
-        steps[options.step](options)
+        sys.stdout.write(steps[options.step]() or "")
     except (HostError, join_token.TokenError, OSError) as error:
         sys.stderr.write(f"rosterd-host: {error}\n")
         return 1

@@ -1,6 +1,6 @@
 """`python -m rosterd_node.hosts.upgrade`: replaces the host's balancer while its ports stay open.
 
-`rosterd-host` creates the container `rosterd-balancer-next`, and runs this program in the container `rosterd-upgrade`.
+`runner` creates the container `rosterd-balancer-next`, and runs this program in the container `rosterd-upgrade`.
 That name is the lock. The upgrade outlives the script's connection, and Docker restarts it after a power cut.
 
 1. Pause: the old daemon and Serf agent stop. The old HAProxy goes on serving, and offers its sockets.
@@ -24,13 +24,13 @@ from docker.errors import APIError, DockerException, NotFound
 
 from rosterd_node import handover
 from rosterd_node.handover import StepError
+from rosterd_node.hosts.containers import BALANCER
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from docker.models.containers import Container
 
-BALANCER = "rosterd-balancer"
 NEXT = "rosterd-balancer-next"
 RETIRED = "rosterd-balancer-retired-"
 UPGRADE = "rosterd-upgrade"
@@ -49,7 +49,7 @@ def upgrade(engine: docker.DockerClient) -> None:
         try:
             _try(old, new)
         except (StepError, APIError) as error:
-            _say(f"the new balancer has failed: {error}")
+            say(f"the new balancer has failed: {error}")
         else:
             old.rename(RETIRED + old.short_id)
     _settle(engine)
@@ -62,7 +62,7 @@ def _try(old: Container, new: Container) -> None:
     if not _passes(old, handover.is_serving):
         old.stop()
     elif TAKES_SOCKETS not in new.labels:
-        _say("this image cannot take over the ports, so they are closed until it has started")
+        say("this image cannot take over the ports, so they are closed until it has started")
         old.stop()
     else:
         _run(old, handover.pause)
@@ -105,7 +105,7 @@ def _undo(old: Container, new: Container) -> None:
         old.start()
     new.rename(RETIRED + new.short_id)
     if not _passes(old, handover.await_ready):
-        _say(f"the old balancer is not ready either: see `docker logs {BALANCER}`")
+        say(f"the old balancer is not ready either: see `docker logs {BALANCER}`")
 
 
 def _retire(container: Container) -> None:
@@ -148,7 +148,7 @@ def _set_restart(container: Container, policy: str) -> None:
     container.update(restart_policy={"Name": policy})  # type: ignore[arg-type]  # the stubs lack these policies
 
 
-def _say(text: str) -> None:
+def say(text: str) -> None:
     sys.stderr.write(f"rosterd-host: {text}\n")
 
 
