@@ -13,6 +13,7 @@ import click
 
 from rosterd_ctl import operate
 from rosterd_ctl.cluster import setup as cluster
+from rosterd_ctl.cluster.script import run_script
 from rosterd_ctl.console import interrupt_on_signals, say
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.logs import show_logs
@@ -148,12 +149,13 @@ def _of_release(command: Command) -> Command:
     help="After a balancer's loss, open this project too; * for all",
 )
 @click.option("--rebuild", is_flag=True, help="Build rosterd's images anew, with Debian's security updates")
-def setup(*, yes: bool, opened: Sequence[str], rebuild: bool) -> None:
+@click.option("--dry-run", is_flag=True, help="Print the plan, check the settings, and change nothing on the hosts")
+def setup(*, yes: bool, opened: Sequence[str], rebuild: bool, dry_run: bool) -> None:
     """Make the hosts a cluster, send the settings, and upgrade rosterd.
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
     """
-    cluster.setup(Checkout(_selection()), yes=yes, opened=opened, rebuild=rebuild)
+    cluster.setup(Checkout(_selection()), yes=yes, opened=opened, rebuild=rebuild, dry_run=dry_run)
 
 
 @app.command(params=_project_options("-f", "--file"))
@@ -275,7 +277,7 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
             engine = balancer_among(reachable(urls, stack)).engine
         else:
             raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
-        exit_code = cluster.run_script(engine, [name, *arguments], checkout.folder)
+        exit_code = run_script(engine, [name, *arguments], checkout.folder)
     if name == "restore" and not exit_code and {"-h", "--help"}.isdisjoint(arguments):
         say("done: the balancer is back; `rosterctl deploy` starts each project's containers")
     sys.exit(exit_code)

@@ -9,7 +9,7 @@ import click
 
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import OF_BALANCER, OF_HOST, app
-from rosterd_ctl.cluster.setup import SCRIPT
+from rosterd_ctl.cluster.script import SCRIPT
 from tools.reference.tables import as_code, table
 
 PAGE: Final = """\

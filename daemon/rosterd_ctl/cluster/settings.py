@@ -53,6 +53,9 @@ class Edit:
                 if self._local[name] != files[name]:
                     yield f"{LOCAL}/{name} differs on {balancer.name}, and replaces the file there"
 
+    def is_outdated(self) -> bool:
+        return any(read_balancer(balancer) != files for balancer, files in self._present.items())
+
     def result_on(self, balancer: Host | None) -> Files:
         """A new balancer begins with the files of another one, since it serves the other projects too."""
         if balancer is not None and balancer in self._present:
@@ -119,6 +122,7 @@ def check(engine: Engine, image: str, files: Files) -> None:
         entrypoint=["rosterd", "check"],
         environment=[f"ROSTERD_OVERRIDES={overrides}", "ROSTERD_SERF__AUTH_KEY_FILE"],  # it has no agent
         host_config=api.create_host_config(network_mode="none", log_config=LogConfig(type="json-file")),
+        use_config_proxy=False,
     )["Id"]
     try:
         api.put_archive(

@@ -1,122 +1,199 @@
 """`rosterctl setup`: makes hosts a cluster, adds new ones, and upgrades them one by one.
 
-The script `rosterd-host` defines rosterd's own containers. It runs here, against each host's engine.
+Like a deploy, it surveys, plans, locks and applies. Questions and builds take long, so they come before the lock.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
-import subprocess
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from pathlib import Path
-from typing import IO, Final, cast
+from typing import Final
 
-from rosterd_ctl.cluster import open_projects, own_images, settings, succession
-from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
+from rosterd_ctl.cluster import lock, open_projects, own_images, plan, script, settings, succession
+from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE, Need, Supply
+from rosterd_ctl.cluster.plan import Action, Member, Step
 from rosterd_ctl.console import confirm, say
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout, Targets
+from rosterd_ctl.remote import images
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at
 from rosterd_node.hosts import config
 from rosterd_node.tags import NAME
 
-SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 _SENT: Final = {BALANCER_IMAGE: "rosterd.invalid/setup:balancer", REGISTRAR_IMAGE: "rosterd.invalid/setup:registrar"}
 """The images get their usual names only on a host's turn, so that a refused setup leaves nothing for `up` to find."""
+_FOR_LOCK: Final = "rosterd.invalid/setup:lock"
+"""A new host needs an image for its lock. The names above belong to the lock's holder."""
 
 
-@dataclass(slots=True)
-class _Machine:
-    """A host as it should become. `member` is None until it is in the cluster."""
-
-    url: str
-    engine: Engine
-    member: Host | None
-    has_balancer: bool
-    address: str
-    is_successor: bool = False
-    """It is a member, and takes the place of the cluster's lost balancer."""
-
-    def __str__(self) -> str:
-        return self.url or "this machine"
-
-    @property
-    def images(self) -> tuple[str, ...]:
-        return (REGISTRAR_IMAGE, BALANCER_IMAGE) if self.has_balancer else (REGISTRAR_IMAGE,)
-
-    @property
-    def must_rejoin(self) -> bool:
-        return self.member is not None and self.has_balancer and not self.member.settings and not self.is_successor
-
-
-def setup(checkout: Checkout, *, yes: bool, opened: Sequence[str] = (), rebuild: bool = False) -> None:
+def setup(
+    checkout: Checkout, *, yes: bool, opened: Sequence[str] = (), rebuild: bool = False, dry_run: bool = False
+) -> None:
     """`opened` are further projects to open after the loss of a balancer."""
     targets = checkout.targets()
     projects = _projects_to_open(targets, opened)
+    files = settings.read_folder(checkout.folder / settings.LOCAL)
     with contextlib.ExitStack() as stack:
         engines = connect_all(targets.urls, stack)
-        machines = _machines(targets, engines)
         local = stack.enter_context(connect(""))
-        hosts = {str(machine): machine.engine for machine in machines}
-        with_balancer = [str(machine) for machine in machines if machine.has_balancer]
-        supply = own_images.survey(local, hosts, with_balancer, rebuild=rebuild)
-        balancers = [each.member for each in machines if each.member and each.member.settings]
-        files = settings.read_folder(checkout.folder / settings.LOCAL)
-        successor = next((machine.member for machine in machines if machine.is_successor), None)
-        if successor:
-            edit = settings.Edit({**files, **open_projects.only(projects)}, ())
-            openings = list(succession.questions(successor, projects, files))
-        else:
-            edit = settings.Edit(files, balancers)
-            openings = list(_openings(balancers, edit, projects))
-        if opened and not openings:
+        for url, engine in engines.items():
+            lock.require_free(plan.title_of(url), engine)
+        run = _Setup(local, engines, targets, files, projects)
+        supply = run.survey_images(rebuild=rebuild)
+        for line in run.plan_in_words(supply):
+            say(line)
+        if opened and not run.openings:
             say(f"note: no balancer on these hosts has closed {', '.join(opened)}")
-        confirm([*edit.overwritten(), *openings, *_questions(machines), *supply.questions()], yes=yes)
-        own_images.send(local, own_images.build(local, supply), hosts, _SENT)
-        for machine in (each for each in machines if each.has_balancer):
-            settings.check(machine.engine, _SENT[BALANCER_IMAGE], edit.result_on(machine.member))
-        for machine in sorted(
-            machines, key=lambda each: (each.member is None or each.must_rejoin, not each.has_balancer)
-        ):
-            _bring_up(machine, machines, edit)
-        if successor:
-            say(f"note: point the DNS records of your sites to {successor.name}, and open its ports 80 and 443")
-        elif openings:
-            _open(_members(machines), projects)
-        _warn_of_other_balancers(_members(machines))
+        confirm([*run.questions(), *supply.questions()], yes=yes or dry_run)
+        if dry_run:
+            run.try_settings(supply)
+            say("done: the settings are valid, and nothing was changed on the hosts")
+            return
+        supply = own_images.build(local, supply)
+        with run.locked(supply, checkout.person()) as locks:
+            run.apply(supply, locks)
     say("done: the hosts are ready for `rosterctl deploy`")
 
 
-def _machines(targets: Targets, engines: Mapping[str, Engine]) -> list[_Machine]:
-    found = {url: member_at(url, engine) for url, engine in engines.items()}
-    members = [each for each in found.values() if each]
-    if len({each.engine.read(AGENT, str(config.KEY)) for each in members}) > 1:
-        raise Refused("these hosts are in different clusters: take some out of theirs with `rosterctl leave --on HOST`")
-    successor_url = None
-    if members and not any(each.settings for each in members):
-        succession.require_no_balancer(members)
-        named = [member for member in members if member.url in targets.balancers]
-        successor_url = (named or members)[0].url
-    machines = []
-    for url, member in found.items():
-        is_founder = not members and url == targets.hosts[0]
-        is_successor = url == successor_url
-        has_balancer = is_founder or is_successor or url in targets.balancers or bool(member and member.settings)
-        machines.append(_Machine(url, engines[url], member, has_balancer, targets.addresses.get(url, ""), is_successor))
-    return machines
+def _survey(engines: Mapping[str, Engine]) -> tuple[dict[str, Host], dict[str, Member | None]]:
+    """Return the members, and what the plan needs to know of each host. Both are keyed by URLs."""
+    hosts = in_parallel(lambda url: member_at(url, engines[url]), engines)
+    found = dict(zip(engines, in_parallel(_facts_of, hosts), strict=True))
+    return {host.url: host for host in hosts if host}, found
 
 
-def _members(machines: Sequence[_Machine]) -> list[Host]:
-    return [each.member for each in machines if each.member]
+def _facts_of(host: Host | None) -> Member | None:
+    if host is None:
+        return None
+    balancer = host.engine.container(BALANCER)
+    image_ids = (host.image, balancer["Image"] if balancer else "")
+    return Member(bool(host.settings), host.address, host.engine.read(AGENT, str(config.KEY)), image_ids)
 
 
-def _questions(machines: Sequence[_Machine]) -> Iterator[str]:
-    for machine in machines:
-        if machine.must_rejoin:
-            yield f"{machine} leaves the cluster for a moment, to join it again with a balancer"
+class _Setup:
+    """The survey and the plan of one run. Only `locked` and `apply` change a host."""
+
+    def __init__(
+        self, local: Engine, engines: Mapping[str, Engine], targets: Targets, files: settings.Files, projects: set[str]
+    ) -> None:
+        self._local, self._engines, self._projects = local, engines, projects
+        self._members, self._found = _survey(engines)
+        self._steps = plan.steps_for(self._found, targets.balancers, targets.addresses)
+        self._with_balancer = [step for step in self._steps if step.has_balancer]
+        self._by_title = {step.host: engines[step.url] for step in self._steps}
+        self._successor = next((self._members[step.url] for step in self._steps if step.action is Action.SUCCEED), None)
+        if self._successor:
+            succession.require_no_balancer(self._hosts)
+            self._edit = settings.Edit({**files, **open_projects.only(projects)}, ())
+            self.openings = list(succession.questions(self._successor, projects, files))
+        else:
+            balancers = [host for host in self._hosts if host.settings]
+            self._edit = settings.Edit(files, balancers)
+            self.openings = list(_openings(balancers, self._edit, projects))
+
+    @property
+    def _hosts(self) -> list[Host]:
+        return list(self._members.values())
+
+    def _settings_of(self, step: Step) -> settings.Files:
+        return self._edit.result_on(self._members.get(step.url))
+
+    def survey_images(self, *, rebuild: bool) -> Supply:
+        balancers = [step.host for step in self._with_balancer]
+        return own_images.survey(self._local, self._by_title, balancers, rebuild=rebuild)
+
+    def plan_in_words(self, supply: Supply) -> Iterator[str]:
+        for step in self._steps:
+            yield str(step)
+            for need in supply.changes:
+                if need.host == step.host:
+                    yield f"  run {need.name} {need.offered}"
+            if step.has_balancer:
+                is_new = step.action is not Action.KEEP
+                written = self._settings_of(step) if is_new else self._edit.changes_on(self._members[step.url])
+                yield from (f"  write {settings.LOCAL}/{name}" for name in sorted(written))
+
+    def questions(self) -> list[str]:
+        return [*self._edit.overwritten(), *self.openings, *plan.questions(self._steps)]
+
+    def try_settings(self, supply: Supply) -> None:
+        """Check them with the image that each balancer would run, where that image is. Raises Refused."""
+        for step in self._with_balancer:
+            files, need = self._settings_of(step), _need_of(supply, step, BALANCER_IMAGE)
+            if need.running and need.is_met:
+                settings.check(self._engines[step.url], need.running.id, files)
+            elif files:
+                supply = own_images.build(self._local, supply)
+                settings.check(self._local, _need_of(supply, step, BALANCER_IMAGE).offered.id, files)
+
+    @contextlib.contextmanager
+    def locked(self, supply: Supply, person: str) -> Iterator[list[lock.Lock]]:
+        """Raises Refused, also if the plan is out of date."""
+        needs = {step.host: _need_of(supply, step, REGISTRAR_IMAGE) for step in self._steps}
+        bare = {host: self._by_title[host] for host, need in needs.items() if not need.running}
+        with contextlib.ExitStack() as stack:
+            if bare:
+                images.send(self._local, needs[min(bare)].offered.id, bare, _FOR_LOCK, REGISTRAR_IMAGE)
+            locks = []
+            for host, need in sorted(needs.items()):  # of two runs, one gets all
+                image = need.running.id if need.running else _FOR_LOCK
+                locks.append(stack.enter_context(lock.locked(host, self._by_title[host], image, person)))
+            _, found = _survey(self._engines)
+            if found != self._found or self._edit.is_outdated():
+                raise Refused("the hosts have changed since the plan was made, so nothing was done: run this again")
+            yield locks
+
+    def apply(self, supply: Supply, locks: Sequence[lock.Lock]) -> None:
+        own_images.send(self._local, supply, self._by_title, _SENT)
+        for step in self._with_balancer:
+            settings.check(self._engines[step.url], _SENT[BALANCER_IMAGE], self._settings_of(step))
+        for step in self._steps:
+            in_parallel(lock.Lock.require_held, locks)
+            self._take(step)
+        if self._successor:
+            say(f"note: point the DNS records of your sites to {self._successor.name}, and open its ports 80 and 443")
+        elif self.openings:
+            _open(self._hosts, self._projects)
+        _warn_of_other_balancers(self._hosts)
+
+    def _take(self, step: Step) -> None:
+        engine = self._engines[step.url]
+        for name in (REGISTRAR_IMAGE, BALANCER_IMAGE) if step.has_balancer else (REGISTRAR_IMAGE,):
+            engine.tag(_SENT[name], name)
+            engine.untag(_SENT[name])
+        engine.untag(_FOR_LOCK)
+        options = ["--address", step.address] if step.address else []
+        if step.action is Action.SUCCEED:
+            succession.appoint(self._members[step.url], self._settings_of(step))
+        if step.action in (Action.KEEP, Action.SUCCEED):
+            _update(self._members[step.url], options, self._edit)
+        else:
+            self._enter(step, options)
+        member = member_at(step.url, engine)
+        if member is None:
+            raise CtlError(f"{step.host} has left the cluster during the setup: run it again")
+        self._members[step.url] = member
+
+    def _enter(self, step: Step, options: Sequence[str]) -> None:
+        engine = self._engines[step.url]
+        if step.has_balancer:
+            settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, self._settings_of(step))
+            options = [*options, "--settings", settings.ON_HOST]
+        if step.action is Action.FOUND:
+            script.require(engine, "init", *options)
+            return
+        kind = ["--balancer"] if step.has_balancer else []
+        token = script.require(balancer_among(self._hosts).engine, "token", *kind)
+        if step.action is Action.REJOIN:
+            script.require(engine, "leave")
+        script.require(engine, "join", "-", *options, text=token)
+
+
+def _need_of(supply: Supply, step: Step, image: str) -> Need:
+    return next(need for need in supply.needs if (need.host, need.name) == (step.host, image))
 
 
 def _projects_to_open(targets: Targets, opened: Sequence[str]) -> set[str]:
@@ -143,41 +220,16 @@ def _open(hosts: Sequence[Host], projects: Collection[str]) -> None:
             settings.Edit(open_projects.only(open_projects.listed_in(files) | closed), [balancer]).apply(balancer)
 
 
-def _bring_up(machine: _Machine, machines: Sequence[_Machine], edit: settings.Edit) -> None:
-    engine = machine.engine
-    for name in machine.images:
-        engine.tag(_SENT[name], name)
-        engine.untag(_SENT[name])
-    options = ["--address", machine.address] if machine.address else []
-    if machine.member and not machine.must_rejoin:
-        if machine.is_successor:
-            succession.appoint(machine.member, edit.result_on(None))
-        _update(machine.member, options, edit)
-        machine.member = member_at(machine.url, engine)
-        return
-    if machine.has_balancer:
-        settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, edit.result_on(None))
-        options += ["--settings", settings.ON_HOST]
-    if members := _members(machines):
-        token = _require(balancer_among(members).engine, "token", *(["--balancer"] if machine.has_balancer else []))
-        if machine.must_rejoin:
-            _require(engine, "leave")
-        _require(engine, "join", "-", *options, text=token)
-    else:
-        _require(engine, "init", *options)
-    machine.member = member_at(machine.url, engine)
-
-
 def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
     """Upgrade first, since the new settings may need the new version. It may also be the other way round."""
     try:
-        _require(host.engine, "up", *options)
+        script.require(host.engine, "up", *options)
     except CtlError:
         if not edit.changes_on(host):
             raise
         say(f"trying {host.name} again with the new settings")
         edit.apply(host)
-        _require(host.engine, "up", *options)
+        script.require(host.engine, "up", *options)
     else:
         edit.apply(host)
 
@@ -189,37 +241,3 @@ def _warn_of_other_balancers(members: Sequence[Host]) -> None:
         addresses = {each["address"] for each in json.loads(output)["balancers"]}
         for address in sorted(addresses - {each.address for each in members}):
             say(f"warning: the balancer at {address} was left as it is: name its host in x-rosterd.balancers")
-
-
-def _require(engine: Engine, *arguments: str, text: str = "") -> str:
-    """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
-    names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
-    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
-    pipe = subprocess.PIPE
-    with subprocess.Popen(command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
-        with cast("IO[str]", script.stdin) as stdin:
-            stdin.write(text)
-        for line in script.stderr or ():
-            say(line.rstrip().removeprefix("rosterd-host: "))
-        output = "".join(script.stdout or ())
-    if script.returncode:
-        raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")
-    return output
-
-
-def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
-    """Run `rosterd-host` with the user's input and output. A new host first gets the images and the settings."""
-    if arguments[0] in ("init", "join", "restore") and "--help" not in arguments and not engine.container(AGENT):
-        with connect("") as local:
-            own_images.equip(local, engine)
-        if "--settings" not in arguments:
-            settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
-            arguments = [*arguments, "--settings", settings.ON_HOST]
-    return subprocess.call(["sh", str(SCRIPT), *arguments], env=_environ(engine))
-
-
-def _environ(engine: Engine) -> dict[str, str]:
-    of_this_machine = ("ROSTERD_BALANCER_IMAGE", "ROSTERD_REGISTRAR_IMAGE", "DOCKER_DEFAULT_PLATFORM")
-    return {name: value for name, value in engine.environ.items() if name not in of_this_machine} | {
-        "ROSTERD_REMOTE": "1"
-    }

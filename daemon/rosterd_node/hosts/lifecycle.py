@@ -153,7 +153,10 @@ class Lifecycle:
         present = self._runner.find(BALANCER)
         if of_client or not present:
             return of_client
-        kept = containers.proxies_among(present["Config"]["Env"])
+        variables = set(present["Config"]["Env"])
+        with contextlib.suppress(HostError):
+            variables -= set(self._runner.image(present["Image"])["Config"]["Env"])
+        kept = containers.proxies_among(variables)
         if kept:
             say(
                 "warning: the balancer keeps the proxy variables that it has from a Docker client. "

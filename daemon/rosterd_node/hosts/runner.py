@@ -78,7 +78,8 @@ class Runner:
             return containers.bounded_log(self.api.inspect_container(probe)["HostConfig"]["LogConfig"])
 
     def _create(self, definition: Definition, name: str | None = None, restart: str = "no") -> str:
-        return str(self.api.create_container_from_config(definition.for_engine(restart), name)["Id"])
+        body = definition.for_engine(restart)
+        return str(self.api.create_container_from_config(body, name)["Id"])  # type: ignore[no-untyped-call]
 
     @contextlib.contextmanager
     def _created(self, definition: Definition) -> Iterator[str]:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_ctl.cluster.setup import SCRIPT
+from rosterd_ctl.cluster.script import SCRIPT
 
 # Like the real one, it ignores a failed write. A container's shell runs in the test's folder.
 DOCKER = r"""#!/bin/sh

@@ -1,0 +1,99 @@
+"""Decides what `rosterctl setup` does on each host, and in which order. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+
+from rosterd_ctl.errors import Refused
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """What a survey has found on a host that is in a cluster."""
+
+    has_balancer: bool
+    address: str
+    key: bytes | None = field(repr=False)
+    image_ids: tuple[str, ...] = ()
+
+
+class Action(Enum):
+    FOUND = "start a new cluster"
+    KEEP = "stay in the cluster"
+    SUCCEED = "take the place of the lost balancer's host"
+    REJOIN = "leave the cluster and join it again"
+    JOIN = "join the cluster"
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """`address` is empty unless the host is to get one that it does not use yet."""
+
+    url: str
+    action: Action
+    has_balancer: bool
+    address: str
+
+    @property
+    def host(self) -> str:
+        return title_of(self.url)
+
+    def __str__(self) -> str:
+        words = f"{self.host}: {self.action.value}"
+        if self.has_balancer:
+            words += ", with a balancer"
+        if self.address:
+            words += f", at {self.address}"
+        return words
+
+
+def title_of(url: str) -> str:
+    return url or "this machine"
+
+
+def steps_for(
+    found: Mapping[str, Member | None], balancers: Collection[str], addresses: Mapping[str, str]
+) -> list[Step]:
+    """All are keyed by URLs, and `found` has the order of the Compose file. Raises Refused."""
+    members = {url: member for url, member in found.items() if member}
+    if len({member.key for member in members.values()}) > 1:
+        raise Refused("these hosts are in different clusters: take some out of theirs with `rosterctl leave --on HOST`")
+    founder = None if members else next(iter(found))
+    successor = _successor_among(members, balancers)
+    steps = []
+    for url, member in found.items():
+        address = addresses.get(url, "")
+        if url == founder:
+            action, has_balancer = Action.FOUND, True
+        elif member is None:
+            action, has_balancer = Action.JOIN, url in balancers
+        elif url == successor:
+            action, has_balancer = Action.SUCCEED, True
+        elif url in balancers and not member.has_balancer:
+            action, has_balancer = Action.REJOIN, True
+        else:
+            action, has_balancer = Action.KEEP, member.has_balancer
+            if address == member.address:
+                address = ""
+        steps.append(Step(url, action, has_balancer, address))
+    return sorted(steps, key=_turn)
+
+
+def _successor_among(members: Mapping[str, Member], balancers: Collection[str]) -> str | None:
+    if not members or any(member.has_balancer for member in members.values()):
+        return None
+    named = [url for url in members if url in balancers]
+    return (named or list(members))[0]
+
+
+def _turn(step: Step) -> tuple[bool, bool]:
+    """A host joins a cluster that runs and is upgraded, with the token of a balancer."""
+    return step.action in (Action.JOIN, Action.REJOIN), not step.has_balancer
+
+
+def questions(steps: Sequence[Step]) -> Iterator[str]:
+    for step in steps:
+        if step.action is Action.REJOIN:
+            yield f"{step.host} leaves the cluster for a moment, to join it again with a balancer"

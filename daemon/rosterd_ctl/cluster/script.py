@@ -1,0 +1,51 @@
+"""Runs `rosterd-host` here, against a host's engine. It starts the program that fits the release of the image."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import IO, Final, cast
+
+from rosterd_ctl.cluster import own_images, settings
+from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
+from rosterd_ctl.console import say
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.hosts import AGENT
+
+SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
+
+
+def require(engine: Engine, *arguments: str, text: str = "") -> str:
+    """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
+    names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
+    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
+        with cast("IO[str]", script.stdin) as stdin:
+            stdin.write(text)
+        for line in script.stderr or ():
+            say(line.rstrip().removeprefix("rosterd-host: "))
+        output = "".join(script.stdout or ())
+    if script.returncode:
+        raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")
+    return output
+
+
+def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
+    """Run `rosterd-host` with the user's input and output. A new host first gets the images and the settings."""
+    if arguments[0] in ("init", "join", "restore") and "--help" not in arguments and not engine.container(AGENT):
+        with connect("") as local:
+            own_images.equip(local, engine)
+        if "--settings" not in arguments:
+            settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
+            arguments = [*arguments, "--settings", settings.ON_HOST]
+    return subprocess.call(["sh", str(SCRIPT), *arguments], env=_environ(engine))
+
+
+def _environ(engine: Engine) -> dict[str, str]:
+    of_this_machine = ("ROSTERD_BALANCER_IMAGE", "ROSTERD_REGISTRAR_IMAGE", "DOCKER_DEFAULT_PLATFORM")
+    return {name: value for name, value in engine.environ.items() if name not in of_this_machine} | {
+        "ROSTERD_REMOTE": "1"
+    }
