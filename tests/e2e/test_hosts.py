@@ -16,6 +16,7 @@ from tests.e2e.readme import SHOP, add_host, rosterd, running_balancers, until_s
 pytestmark = needs_lab
 
 WITHIN_S = 90.0
+PROXY = "http://127.0.0.1:9"
 
 
 def add_hosts(lab: Lab, *names: str) -> list[Host]:
@@ -41,7 +42,11 @@ def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
     def rosterctl(arguments: str) -> str:
         return web1.run(f"cd shop; rosterctl {arguments}")
 
-    rosterctl("setup")
+    rosterctl("setup --dry-run")
+    assert web1.run("docker ps --all --quiet; docker volume ls --quiet") == ""
+    with ThreadPoolExecutor() as pool:
+        setups = list(pool.map(web1.attempt, ["cd shop; rosterctl setup"] * 2))
+    assert sorted(setup.returncode for setup in setups) == [0, 2], setups
     rosterctl("deploy")
     for balancer in (web1, web3):
         until_served(lab, balancer, 2)
@@ -136,7 +141,10 @@ PATH=${PATH#*:} exec docker "$@"
 
 def test_scripts_deploy_restore_and_upgrade(lab: Lab) -> None:
     web1, web2 = add_hosts(lab, "web1", "web2")
-    web2.run(f"./rosterd-host join {web1.run('./rosterd-host init')}")
+    (web1.home / "config.json").write_text(json.dumps({"proxies": {"default": {"httpsProxy": PROXY}}}))
+    web2.run(f"./rosterd-host join {web1.run('DOCKER_CONFIG=$PWD ./rosterd-host init')}")
+    assert json.loads(web1.run("./rosterd-host up --json"))["host"]["address"] == web1.address
+    assert PROXY in web1.docker("inspect", "rosterd-balancer"), "it keeps the proxy of its own host"
     keep_or_drop_a_version_together(lab, web1, web2)
     restore_from_a_backup(lab, web1)
     upgrade_only_what_has_changed(web2)
@@ -188,6 +196,8 @@ def restore_from_a_backup(lab: Lab, host: Host) -> None:
     account_key = rosterd(host, "acme export-key --create")
     host.run(documented_with("docs/setups/scripts.md", "./rosterd-host backup"))
     host.run("docker rm --force $(docker ps --all --quiet); docker volume rm $(docker volume ls --quiet)")
+    assert host.attempt("head -c -4 rosterd.tar.gz | ./rosterd-host restore").returncode == 1
+    assert "rosterd-state" not in host.docker("volume", "ls"), "nothing was unpacked"
     host.run(documented_with("docs/setups/scripts.md", "./rosterd-host restore"))
     until_served(lab, host, 1)
     assert rosterd(host, "acme export-key") == account_key

@@ -13,6 +13,8 @@ from rosterd.api import problems as troubles
 from rosterd.api.problems import REMEDIES, Trouble, health_of, remedy_for, troubles_of
 from rosterd.api.wording import Mood
 from rosterd.cli import app
+from rosterd_node.hosts import containers
+from rosterd_node.hosts.config import HostConfig
 from testbed.markdown import Page
 from tests.page.scenes import quiet, service, troubled
 from tests.support.command_line import command_names
@@ -39,7 +41,6 @@ def test_check_is_suggested_only_for_what_it_reads() -> None:
 @pytest.mark.parametrize(
     ("file", "prefix", "log"),
     [
-        ("compose/rosterd-host", "docker exec rosterd-balancer ", "docker logs rosterd-balancer"),
         ("examples/compose/compose.yaml", "docker compose exec balancer ", "docker compose logs balancer"),
         ("haproxy/standalone/rosterd.service", "", "journalctl -u haproxy"),
     ],
@@ -48,6 +49,13 @@ def test_command_fits_the_set_up(file: str, prefix: str, log: str) -> None:
     environ = dict(re.findall(r"(ROSTERD_OVERRIDES)(?:=|: )(\S+)", (TREE / file).read_text(encoding="utf-8")))
     assert as_typed(REMEDIES[troubles.EDIT_REJECTED], environ).command == f"{prefix}rosterd check"
     assert as_typed(REMEDIES[troubles.HAPROXY], environ).command == log
+
+
+def test_command_fits_a_docker_host() -> None:
+    balancer = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/settings"), has_ipv6=False)
+    environ = dict(variable.split("=") for variable in balancer.variables)
+    assert as_typed(REMEDIES[troubles.EDIT_REJECTED], environ).command == "docker exec rosterd-balancer rosterd check"
+    assert as_typed(REMEDIES[troubles.HAPROXY], environ).command == "docker logs rosterd-balancer"
 
 
 def test_refused_declaration_is_in_the_headline() -> None:

@@ -1,4 +1,4 @@
-"""Output onto a full disk, and a restore from the archive that such a disk leaves."""
+"""Output onto a full disk, and the archive that such a disk leaves."""
 
 import os
 import subprocess
@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 
 from rosterd_ctl.cluster.script import SCRIPT
+from rosterd_node.hosts.lifecycle import is_whole_backup
 
 # Like the real one, it ignores a failed write. A container's shell runs in the test's folder.
 DOCKER = r"""#!/bin/sh
 for last; do :; done
 case $* in
     *rosterd-upgrade) exit 1 ;;
-    run*"--entrypoint sh"*)
+    run*"tar -cz"*)
         [ ! -e broken ] || exit 1
-        sh -ec "$(echo "$last" | sed 's,/var/lib,lib,; s,/tmp/,./,')" >output || exit
+        sh -ec "$(echo "$last" | sed 's,/var/lib,lib,')" >output || exit
         cat output ;;
-    run* | exec*) echo word ;;
-    *State.Status*) echo running ;;
+    run*) echo word ;;
 esac
 exit 0
 """
@@ -33,10 +33,10 @@ def host(tmp_path):
         (tmp_path / name).write_text(text)
     (tmp_path / "docker").chmod(0o755)
 
-    def run(words, archive=b""):
+    def run(words):
         environ = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "TMPDIR": str(tmp_path)}
         command = ["sh", "-c", f'sh "$0" {words}', SCRIPT]
-        return subprocess.run(command, cwd=tmp_path, env=environ, input=archive, capture_output=True, check=False)
+        return subprocess.run(command, cwd=tmp_path, env=environ, input=b"", capture_output=True, check=False)
 
     return run
 
@@ -53,11 +53,12 @@ def test_failure_of_docker_is_not_taken_for_a_changed_file(host, tmp_path):
     assert host("backup").returncode == 1
 
 
-@pytest.mark.parametrize(("length", "exit_code", "key"), [(0, 1, "kept"), (-4, 1, "kept"), (None, 0, "old")])
-def test_only_a_whole_archive_is_unpacked(host, tmp_path, length, exit_code, key):
-    archive, file = host("backup").stdout, tmp_path / "lib/rosterd/key"
-    file.write_text("kept")
-    assert (host("restore", archive[:length]).returncode, file.read_text()) == (exit_code, key)
+def test_only_a_whole_archive_counts_as_a_backup(host, tmp_path):
+    archive = host("backup").stdout
+    assert is_whole_backup(archive)
+    assert not any(is_whole_backup(archive[:length]) for length in range(len(archive)))
+    (tmp_path / "lib/cluster/keyring").unlink()
+    assert not is_whole_backup(host("backup").stdout)
 
 
 @pytest.mark.parametrize("statement", ["print('own')", "relay(['sh', '-c', 'echo relayed; exit 0'], os.environ)"])
