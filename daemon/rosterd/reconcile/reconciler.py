@@ -486,7 +486,7 @@ class Reconciler:
                 await self.config_updater.write_soon(proven)
         if await self.config_updater.ready_to_reload(plan):
             await self._reload(plan, outcome)
-        else:
+        elif not self.observer.silence.has_lost_socket:  # that reload begins with another text
             self.config_updater.check_ahead(outcome)
 
     def _quiet_s(self) -> float:
