@@ -67,9 +67,6 @@ MAX_SLICED_SHARE = 0.1
 """New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
 replace the old servers, the first slice would otherwise get all the traffic."""
 
-MAX_SLICED = 300
-"""A reload takes as long as about this many additions, whatever the size of a large backend: both grow with it."""
-
 _HAVE_CHECK = frozenset({"check", "agent-check"})
 """Options with which a new server gets no request at first."""
 
@@ -185,8 +182,7 @@ class RuntimeStep:
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
         limit = max_additions(len(found))
-        limit_in_slices = min(MAX_SLICED, MAX_SLICED_SHARE * len(backend.servers))
-        if len(new) > max(limit, limit_in_slices):
+        if len(new) > max(limit, MAX_SLICED_SHARE * len(backend.servers)):
             detail = f"{backend.service}: {len(new)} servers to add, a reload is faster"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return

@@ -309,13 +309,6 @@ def test_many_joins_beside_far_more_servers_are_added_in_slices_after_the_drains
     assert isinstance(compare(desired(*everyone[3_000:]), worker, PlanningContext()), Reload)
 
 
-def test_hundreds_of_joins_are_a_reload_however_large_the_backend() -> None:
-    everyone = [replace(server(1), name=f"web-{number}", id=number) for number in range(1, 3_302)]
-    plan = compare(desired(*everyone[1:]), running(*map(shown, everyone[:3_000])), PlanningContext())
-    assert isinstance(plan, Reload)
-    assert plan.actions == (SetWeight("nodes", "web-1", 0),)
-
-
 def test_many_servers_whose_first_check_was_skipped_are_probed_in_slices() -> None:
     wanted = [replace(server(1), name=f"web-{number}", id=number) for number in range(1, 1_001)]
     context = PlanningContext(9.0, unchecked={("nodes", each.name): 1.0 for each in wanted}, check_s=0.01)
