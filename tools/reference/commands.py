@@ -64,7 +64,9 @@ def page() -> str:
         of_project="\n".join(_sections("rosterctl", app, of_project)),
         of_balancer="\n".join(_sections("rosterctl", daemon_app, OF_BALANCER)),
         of_host=table(("command", "meaning"), (usage[name] for name in OF_HOST)),
-        host_options=table(("option", "meaning"), (usage["--name"], usage["--address"])),
+        host_options=table(
+            ("option", "meaning"), (usage[flag] for flag in ("--name", "--address", "--no-proxy", "--json"))
+        ),
         of_daemon_alone=as_code(f"rosterd {name}" for name in of_daemon_alone),
     )
 
