@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
-import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -32,14 +30,6 @@ def create(environ: Mapping[str, str], document: Document, service: str, total: 
         done = run(command, client.without_proxy(_environ(environ), Path(folder)), text)
     if done.returncode:
         raise CtlError(f"Compose cannot create {service}:\n{done.stderr.strip()}")
-
-
-def build(document: Document) -> None:
-    """Build on the engine that `docker` uses, and show the progress."""
-    text = _text_of(document).encode()
-    done = subprocess.run([*_COMMAND, "build"], input=text, env=_environ(os.environ), stdout=sys.stderr, check=False)
-    if done.returncode:
-        raise Refused("the build has failed, and nothing was changed")
 
 
 def objection(environ: Mapping[str, str], document: Document) -> str:
@@ -103,4 +93,4 @@ def _environ(environ: Mapping[str, str]) -> dict[str, str]:
     """The user's variables for Compose have done their work. One such as COMPOSE_REMOVE_ORPHANS would now do harm."""
     others = {name: value for name, value in environ.items() if not name.startswith("COMPOSE_")}
     others.pop("DOCKER_DEFAULT_PLATFORM", None)
-    return others | {"COMPOSE_IGNORE_ORPHANS": "true", "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
+    return others | {"COMPOSE_IGNORE_ORPHANS": "true"}

@@ -90,6 +90,16 @@ def test_the_old_version_runs_after_a_prune_during_a_bad_release(empty):
     assert pruned not in world.web1.docker.all()
 
 
+def test_the_date_of_an_image_outlasts_its_container(empty):
+    world, docker = empty, empty.web1.docker
+    world.images["db"]["Created"] = "2026-06-01T00:00:00Z"
+    ends(world.deploy(), 0)
+    (database,) = docker.running("db")
+    docker.remove_container(database.id, force=True)
+    world.build("db")
+    assert "2026-06-01" in ends(world.deploy("db", is_dry_run=True), 0).output
+
+
 def test_a_rollback_sends_an_image_that_the_hosts_have_lost(world):
     release(world)
     world.prune()
