@@ -615,7 +615,7 @@ def _watch(deploy: Deploy, facts: Facts) -> Decision:
         return _reject(deploy, facts, "\n".join((failure, *_counts(deploy, facts))))
     if facts.silence:
         return _watch_in_silence(deploy, facts)
-    if watched_s < facts.verdict.watch_length_s(deploy.options.watch_s):
+    if watched_s < max(PAGE_LOAD_S, facts.verdict.watch_length_s(deploy.options.watch_s)):
         return Decision(replace(deploy, silent_since=None))
     return _pass(deploy, facts, *deploy_words.kept(facts.verdict, deploy.rehearsed, _counts(deploy, facts)))
 

@@ -11,7 +11,19 @@ import pytest
 from rosterd.model import AdminState
 from rosterd.releases import deploy_query
 from rosterd.releases.counters import Sample
-from rosterd.releases.deploy import DONE, FAILED, LOOK, REFUSED, SETTLE_S, Facts, Options, Step, advance, begin
+from rosterd.releases.deploy import (
+    DONE,
+    FAILED,
+    LOOK,
+    PAGE_LOAD_S,
+    REFUSED,
+    SETTLE_S,
+    Facts,
+    Options,
+    Step,
+    advance,
+    begin,
+)
 from rosterd.releases.deploy_state import OF_PROJECT
 from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.rehearsal import Tried
@@ -170,6 +182,12 @@ def test_all_hosts_keep_or_drop_a_version_together():
     assert (Run(world, "bad").finish(), world.running_versions, world.kept) == (FAILED, ["1"] * 6, {})
     assert (Run(world, "2").finish(), world.running_versions) == (DONE, ["2"] * 6)
     assert (world.kept, world.migrations) == ({0: "1", 1: "1", 2: "1"}, 2)
+
+
+def test_old_version_keeps_its_files_for_a_page_load_after_the_shortest_watch():
+    run = Run(World(), "2", watch_s=1).until(Step.WATCH)
+    switched_at = run.deploy.since
+    assert run.until(Step.RETIRE).deploy.since >= switched_at + PAGE_LOAD_S
 
 
 @pytest.mark.parametrize("has_died", [False, True])
