@@ -128,6 +128,8 @@ def facts_in(inspected):
     config["Env"] = dict(entry.split("=", 1) for entry in config["Env"] if "=" in entry)
     for unordered in ("Ulimits", "ExtraHosts", "Links"):
         of_host[unordered] = sorted(of_host[unordered] or (), key=str)
+    ports = of_host["PortBindings"] or {}  # an old Compose leaves the default protocol out
+    of_host["PortBindings"] = {port.removesuffix("tcp"): bound for port, bound in ports.items()}
     mounts = {mount["Destination"]: mount for mount in inspected["Mounts"]}
     # These are two ways to ask for a mount, and only the second refuses a missing source.
     del of_host["Binds"]
