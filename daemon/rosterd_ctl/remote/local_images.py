@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from rosterd_ctl.console import say, waiting
+from rosterd_ctl.console import say
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run
 from rosterd_ctl.project.builds import BUILD_VARIABLES, BUILDS, Build, Builds, image_of
@@ -105,8 +105,12 @@ def _borrowed(local: Engine, name: str) -> Iterator[None]:
         local.untag(aside if is_taken else name)
 
 
+def _has_buildx() -> bool:
+    return run(["docker", "buildx", "version"]).returncode == 0
+
+
 def _advice_on_buildx() -> str:
-    if run(["docker", "buildx", "version"]).returncode == 0:
+    if _has_buildx():
         return ""
     return (
         ". This machine lacks `docker buildx`: install it if the build is for another processor, "
@@ -127,10 +131,9 @@ def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
     )
     if not name:
         raise Refused(f"{service} has neither `image` nor `build`: put it into a profile that is not released")
-    if local.image(name) is None or policy == "always":
-        pull = ["docker", "pull", f"--platform={platform}", "--", name]
-        if policy == "never" or subprocess.call(pull, stdout=sys.stderr):
-            raise Refused(f"this machine has no image {name}, and cannot pull it: build it here, or run `docker login`")
+    is_due = local.image(name) is None or policy == "always"
+    if is_due and (policy == "never" or not _pull(name, platform)):
+        raise Refused(f"this machine has no image {name}, and cannot pull it: build it here, or run `docker login`")
     if is_for(local.inspect_image(name), platform):
         return name
     tag = f"{BUILDS}:{config['name']}.{service}"
@@ -138,17 +141,23 @@ def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
     return tag
 
 
+def _pull(name: str, platform: str) -> bool:
+    return subprocess.call(["docker", "pull", f"--platform={platform}", "--", name], stdout=sys.stderr) == 0
+
+
 def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
     """Get an image that this machine has for another processor, and leave the user that one."""
-    with contextlib.ExitStack() as stack:
-        if "@" not in name:
-            stack.enter_context(_borrowed(local, name))  # the classic builder pulls over it
+    if _has_buildx():
         build = ["docker", "build", f"--platform={platform}", f"--tag={tag}", "-"]
-        with waiting(f"getting {name} for {platform}"):
-            done = run(build, os.environ | BUILD_VARIABLES, f"FROM {name}\n")
-    if done.returncode:
-        say(done.stderr.strip())
-    if done.returncode or not is_for(local.inspect_image(tag), platform):
+        text, environ = f"FROM {name}\n".encode(), os.environ | BUILD_VARIABLES | {"DOCKER_BUILDKIT": "1"}
+        has_copy = subprocess.run(build, input=text, env=environ, stdout=sys.stderr, check=False).returncode == 0
+    elif "@" in name:  # a digest cannot be given back
+        has_copy = False
+    else:
+        with _borrowed(local, name):
+            has_copy = _pull(name, platform)
+            local.tag(name, tag)
+    if not has_copy or not is_for(local.inspect_image(tag), platform):
         raise Refused(
             f"this machine has {name} for another processor, and cannot get it for {platform} too: remove it, "
             f"so that it is pulled anew, or build it with `--platform {platform}`{_advice_on_buildx()}"
