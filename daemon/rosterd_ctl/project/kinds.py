@@ -57,7 +57,9 @@ def _options(service: Service, config: Document) -> Document:
         "kind": written.get("kind"),
         "snapshot": written.get("snapshot") in ("true", True),
         "upstreams": upstreams,
-        "required": sorted(mount.target for mount in service.mounts if mount.is_required and not mount.digest),
+        "required": sorted(
+            mount.target for mount in service.mounts if mount.is_required and mount.storage is Storage.PATH
+        ),
         "access": {mount.target: mount.access for mount in service.mounts if mount.access},
         "home": {mount.target: mount.in_home for mount in service.mounts if mount.in_home},
     }

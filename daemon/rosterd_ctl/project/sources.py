@@ -84,9 +84,10 @@ class Sources:
         relative = _relative(written)
         if not relative:
             return replace(mount, storage=Storage.PATH)
-        path = LocalPath(relative, mount.source, service, mount.target)
-        if written.startswith(HOME) and (place := self._place_of(path)):
-            return replace(mount, storage=Storage.PATH, source=place, in_home=relative)
+        if written.startswith(HOME):
+            mount = replace(mount, in_home=relative)
+            if place := self._place_of(LocalPath(relative, mount.source, service, mount.target)):
+                return replace(mount, storage=Storage.PATH, source=place)
         return replace(mount, storage=Storage.SHIPPED, source=relative)
 
     def _place_of(self, path: LocalPath) -> str:
@@ -106,9 +107,10 @@ class Sources:
         mount = Mount(Storage.SHIPPED, name, target, is_writable=False, is_secret=section == "secrets", access=access)
         if "file" in defined:
             mount = self._located(service, replace(mount, source=defined["file"]), self._written[section][name]["file"])
+            mount = self._of_checkout(mount, Path(defined["file"]))
             if mount.storage is Storage.PATH:
                 return replace(mount, is_secret=False, access={}, is_required=True)
-            return self._of_checkout(mount, Path(defined["file"]))
+            return mount
         if defined.get("external"):
             raise Refused(f"{section}.{name} is external, which only a Swarm has: give it a `file`")
         content = self._variable(defined["environment"]) if "environment" in defined else defined.get("content", "")
@@ -119,7 +121,11 @@ class Sources:
             return mount
         if any(map(path.is_relative_to, self._data)):
             self._refuse_build_folder(mount, path)
-            return replace(mount, storage=Storage.DATA, is_secret=False, has_local_content=_has_content(path))
+            return replace(
+                mount, storage=Storage.DATA, is_secret=False, has_local_content=_has_content(path), in_home=""
+            )
+        if mount.in_home:  # such as ${HOME}/.ssh, which has never left this machine
+            return replace(mount, storage=Storage.PATH, source=posixpath.normpath(path))
         storage = Storage.SEEDED if path in self._writable else Storage.SHIPPED
         try:
             return self._packed(replace(mount, storage=storage), list(self._entries(path, CONTENT)))

@@ -126,7 +126,10 @@ def _of_this_machine(wanted: Definitions, service: Service) -> Iterator[str]:
             )
         for mount in service.mounts:
             if mount.in_home and host.url:
-                yield f"{mount.target} stays at {mount.source} on {host.name}: write that path without ${{HOME}}"
+                remedy = "write that path without ${HOME}"
+                if not mount.is_writable:
+                    remedy += f", or {mount.in_home} to send your own copy"
+                yield f"{mount.target} stays at {mount.source} on {host.name}: {remedy}"
 
 
 def _of_mounts(wanted: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:

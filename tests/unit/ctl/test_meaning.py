@@ -6,6 +6,7 @@ import pytest
 
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
+from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.remote.running import DETAILS
 from tests.unit.ctl.world import World, bind
@@ -113,3 +114,24 @@ def test_data_stays_in_the_home_of_whoever_has_deployed_first(world):
         existing: "/home/bob/old",
         device: "/home/ann/shop/db",
     }
+
+
+@pytest.mark.parametrize(
+    ("source", "read_only", "storage"),
+    [(".aws", True, Storage.PATH), (".aws/key", False, Storage.PATH), (".aws", False, Storage.DATA)],
+)
+def test_nothing_is_sent_from_the_home_folder(tmp_path, source, read_only, storage):
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/key").write_text("private")
+    config, written = (
+        {"services": {"app": {"volumes": [bind(f"{home}/{source}", "/x", read_only=read_only)]}}}
+        for home in (tmp_path, "$HOME")
+    )
+    sources = Sources(config, written, str).with_places({})
+    assert not sources.archives
+    assert [mount.storage for mount in sources.mounts["app"]] == [storage]
+
+
+def test_relative_folder_need_not_exist_before_the_first_deploy(world):
+    world.services["worker"]["volumes"] = [bind("./data", "/data") | {"bind": {"create_host_path": False}}]
+    assert not world.project().services["worker"].required_mounts
