@@ -168,6 +168,10 @@ class Service:
             return self
         return replace(self, definition=self.definition | {EXTENSION: self.options | options})
 
+    def without_details(self) -> Service:
+        options = {key: value for key, value in self.options.items() if key not in self.details}
+        return replace(self, definition=self.of_container).with_options(options)
+
     @property
     def of_container(self) -> Document:
         return {key: value for key, value in self.definition.items() if key != EXTENSION}

@@ -44,23 +44,27 @@ def stays_readable(service: Service, mount: Mount) -> bool:
     return is_private and (owned is None or any(mode & 0o004 for mode in owned.modes.values()))
 
 
-def with_owners(project: Project, user_of: Callable[[str], User]) -> Project:
+def with_owners(
+    project: Project, user_of: Callable[[str], User], has_been_open: Callable[[Service, Mount], bool]
+) -> Project:
     """`user_of` has to look into a service's image, so it is asked only where the answer matters."""
     services = {}
     for name, service in project.services.items():
         owners = {}
         for mount in service.mounts:
-            if owned := _decide(project, service, mount, user_of):
+            if mount.storage is Storage.SEEDED:
+                owned = _of_writable(project, mount, user_of)
+            elif mount.access and CONTENT in mount.modes:
+                owned = _as_declared(mount, user_of(name), has_been_open=has_been_open(service, mount))
+            else:
+                owned = _of_private(project, service, mount, user_of)
+            if owned:
                 owners[mount.target] = asdict(owned)
         services[name] = service.with_options({"owners": owners}) if owners else service
     return replace(project, services=services)
 
 
-def _decide(project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
-    if mount.storage is Storage.SEEDED:
-        return _of_writable(project, mount, user_of)
-    if mount.access and CONTENT in mount.modes:
-        return _as_declared(mount, user_of(service.name))
+def _of_private(project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
     private = _private_files(mount)
     if not private:
         return None
@@ -87,12 +91,13 @@ def _of_writable(project: Project, mount: Mount, user_of: Callable[[str], User])
     return Ownership(*min(writers), {CONTENT: mode})
 
 
-def _as_declared(mount: Mount, user: User) -> Ownership:
+def _as_declared(mount: Mount, user: User, *, has_been_open: bool) -> Ownership:
     own_uid, own_gid = user
     uid, gid = mount.access.get("uid", own_uid), mount.access.get("gid", own_gid)
     mode = mount.access.get("mode", mount.modes[CONTENT] & 0o755 | _READ_BY_ALL)
     if not own_uid:
-        return Ownership(uid, gid, {CONTENT: mode if "uid" in mount.access else mode | _READ_BY_ALL})
+        is_reader_known = "uid" in mount.access and not has_been_open
+        return Ownership(uid, gid, {CONTENT: mode if is_reader_known else mode | _READ_BY_ALL})
     can_read_anyway = mode & (0o040 if gid == own_gid else 0o004)
     return Ownership(uid if can_read_anyway else own_uid, gid, {CONTENT: mode | 0o400})
 

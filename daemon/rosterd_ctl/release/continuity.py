@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.project.model import Project, Service
+from rosterd_ctl.project.model import Mount, Project, Service
+from rosterd_ctl.project.ownership import stays_readable
 from rosterd_ctl.project.spelling import portable
 from rosterd_ctl.release.history import History
-from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.remote.running import DETAILS, Container, HostState
 
 _OF_PROXY: Final = frozenset(("http_proxy", "https_proxy", "ftp_proxy", "all_proxy", "no_proxy"))
 
@@ -56,3 +57,19 @@ def _added_variables(container: Container, host: HostState, history: History) ->
     of_file = origin.services[container.service].environment if origin else {}
     own = container.environment.items() - host.image_environments.get(container.image_id, {}).items()
     return {name: value for name, value in sorted(own) if name.lower() in _OF_PROXY and name not in of_file}
+
+
+def predates_details(service: str, hosts: Sequence[HostState]) -> bool:
+    """Return whether a service has containers, and none of them was made with its `details`."""
+    containers = [container for host in hosts for container in host.present(service)]
+    return bool(containers) and not any(DETAILS in container.labels for container in containers)
+
+
+def has_been_open(hosts: Sequence[HostState], history: History, service: Service, mount: Mount) -> bool:
+    """Return whether all users could read a secret or a config so far, in spite of the same `uid` and `mode`."""
+    if predates_details(service.name, hosts):
+        return any(mount.target in container.mounts for host in hosts for container in host.present(service.name))
+    released = history.services.get(service.name)
+    if released is None or released.details.get("access", {}).get(mount.target) != mount.access:
+        return False
+    return stays_readable(released, mount)

@@ -55,7 +55,7 @@ def _of_created(wanted: Definitions, service: Service, started: Sequence[str]) -
     if readable := [mount.target for mount in service.mounts if mount.digest and stays_readable(service, mount)]:
         yield (
             f"every user in its container can read {', '.join(readable)}: to prevent that, give the service a `user`, "
-            "or mount a secret with `uid` and `mode`"
+            "or mount a secret with `uid` and `mode`. If it has both already, change or add its `gid` after this deploy"
         )
     if service.takes_snapshot and (bypass := snapshot_checks.bypass(wanted.project, service)):
         yield f"an undo does not restore its snapshot by itself, since {bypass}"

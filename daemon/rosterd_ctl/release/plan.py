@@ -12,7 +12,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
 from rosterd_ctl.release import checks, notes
-from rosterd_ctl.release.continuity import continued
+from rosterd_ctl.release.continuity import continued, predates_details
 from rosterd_ctl.release.definitions import Definitions
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History
@@ -189,7 +189,7 @@ class _Planner:
         downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
         return Plan(
             wanted=self._wanted,
-            result=self._result(outdated, removed),
+            result=self._result(untouched, outdated, removed),
             steps=steps,
             removed=removed,
             left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
@@ -199,7 +199,7 @@ class _Planner:
             questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
         )
 
-    def _result(self, outdated: Sequence[Service], removed: Sequence[str]) -> Project:
+    def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
         """Return the project with each service that this release leaves alone as it was last released."""
         as_released = set()
         for service in outdated:
@@ -210,7 +210,12 @@ class _Planner:
         for name in self._released.services.keys() - self._services.keys() - set(removed):
             if any(host.of(name) for host in self._hosts):
                 as_released.add(name)
-        return self._project.with_services_of(self._released, as_released)
+        # A correction that is still waiting makes no new version, to which a rollback would return in vain.
+        services = dict(self._services)
+        for service in untouched:
+            if predates_details(service.name, self._hosts):
+                services[service.name] = service.without_details()
+        return replace(self._project, services=services).with_services_of(self._released, as_released)
 
     # --- what differs ----------------------------------------------------------------------------------------------
 

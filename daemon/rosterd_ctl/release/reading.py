@@ -12,6 +12,7 @@ from rosterd_ctl.project.model import Image, Project
 from rosterd_ctl.project.ownership import with_owners
 from rosterd_ctl.project.seccomp import with_profiles
 from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release.continuity import has_been_open
 from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.release.placement import device_path
 from rosterd_ctl.release.supplies import Supplies
@@ -37,4 +38,5 @@ def project_for(
         device = device_path(project.name, name, folder, seen.states, seen.history.layout)
         volumes[name] = volumes[name] | {"driver_opts": volumes[name]["driver_opts"] | {"device": device}}
     user_of = functools.cache(lambda name: supplies.user_of(project.services[name]))
-    return with_profiles(with_owners(replace(project, volumes=volumes), user_of), checkout)
+    was_open = functools.partial(has_been_open, seen.states, seen.history)
+    return with_profiles(with_owners(replace(project, volumes=volumes), user_of, was_open), checkout)

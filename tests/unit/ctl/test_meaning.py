@@ -1,12 +1,14 @@
 """Who owns a file, where a path of the laptop lies, and what a running service keeps."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
 from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.release.continuity import has_been_open
 from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.remote.running import DETAILS
 from tests.unit.ctl.world import World, bind
@@ -51,7 +53,7 @@ def next_worker(world):
 def test_file_is_closed_only_to_those_who_do_not_need_it(storage, mode, access, users, expected):
     mount = Mount(storage, "key", "/key", storage is Storage.SEEDED, access=access, modes={"content": mode})
     services = {str(uid): Service(str(uid), {}, Image("app", "one"), (mount,)) for uid in users}
-    project = with_owners(Project("shop", services), lambda name: (int(name), int(name)))
+    project = with_owners(Project("shop", services), lambda name: (int(name), int(name)), lambda *_: False)
     for service in project.services.values():
         owned = ownership_of(service, mount)
         assert (owned and (owned.uid, owned.modes["content"])) == expected
@@ -135,3 +137,34 @@ def test_nothing_is_sent_from_the_home_folder(tmp_path, source, read_only, stora
 def test_relative_folder_need_not_exist_before_the_first_deploy(world):
     world.services["worker"]["volumes"] = [bind("./data", "/data") | {"bind": {"create_host_path": False}}]
     assert not world.project().services["worker"].required_mounts
+
+
+def test_waiting_correction_is_no_version_to_roll_back_to(world):
+    world.services["worker"]["volumes"] = [bind("/disk", "/data")]
+    world.deploy()
+    world.rebuild()
+    world.deploy()
+    alter(world, "worker")
+    world.services["worker"]["volumes"][0]["bind"] = {"create_host_path": False}
+    world.rebuild("postgres")
+    world.deploy("db")
+    assert world.history.rollback_target(None)[0].number == 1
+
+
+def test_secret_whose_mode_was_ignored_stays_readable_until_that_is_edited(world):
+    def released_mode():
+        was_open = partial(has_been_open, list(world.hosts.values()), world.history)
+        world.rebuild()
+        project = with_owners(world.project(), lambda _: (0, 0), was_open)
+        world.deploy(project=project)
+        worker = project.services["worker"]
+        return ownership_of(worker, *worker.mounts).modes["content"]
+
+    use = {"source": "key", "uid": "1000", "mode": 0o400}
+    world.secrets["key"] = {"content": "text"}
+    world.services["worker"]["secrets"] = [use]
+    world.deploy()
+    alter(world, "worker")
+    assert [released_mode(), released_mode()] == [0o444, 0o444]
+    use["gid"] = "1000"
+    assert [released_mode(), released_mode()] == [0o400, 0o400]

@@ -61,8 +61,8 @@ class World:
     def steps(self, *named, **options):
         return [" ".join((each.service.name, *each.replicas)) for each in self.plan(*named, **options).steps]
 
-    def deploy(self, *named, outcome=Outcome.KEPT):
-        plan, number = self.plan(*named), self.history.next_number
+    def deploy(self, *named, outcome=Outcome.KEPT, project=None):
+        plan, number = self.plan(*named, project=project), self.history.next_number
         for name, host in list(self.hosts.items()):
             document = plan.wanted.document(host, number)
             for step in plan.all_steps:
