@@ -241,3 +241,8 @@ def test_user_gets_its_files_and_folders(host, machine, tmp_path, monkeypatch):
         "/bound mail 755",
     ]
     assert not (tmp_path / "data").exists()
+
+
+def test_own_containers_get_no_proxy_of_the_client(host):
+    with host.engine.mounted(IMAGE, "/run") as container:
+        assert "me:pw" not in str(host.engine.container(container))

@@ -82,7 +82,6 @@ def _create(host: str, engine: Engine, image: str, person: str) -> str:
             stop_signal="KILL",
             labels={OWNER: person},
             host_config=config,
-            use_config_proxy=False,
         )
     except APIError as error:
         if error.status_code == HTTPStatus.CONFLICT:

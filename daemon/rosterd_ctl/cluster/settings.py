@@ -122,7 +122,6 @@ def check(engine: Engine, image: str, files: Files) -> None:
         entrypoint=["rosterd", "check"],
         environment=[f"ROSTERD_OVERRIDES={overrides}", "ROSTERD_SERF__AUTH_KEY_FILE"],  # it has no agent
         host_config=api.create_host_config(network_mode="none", log_config=LogConfig(type="json-file")),
-        use_config_proxy=False,
     )["Id"]
     try:
         api.put_archive(

@@ -12,9 +12,9 @@ from rosterd_ctl.cluster import open_projects, settings
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import run
+from rosterd_ctl.remote.engine import WITHOUT_PROXY
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_node.endpoints import split_endpoint
-from rosterd_node.hosts.containers import PROXY_VARIABLES
 
 _AS_AGENT: Final = ("setpriv", "--reuid=900", "--regid=900", "--clear-groups")
 _PRINT_STATUS: Final = (
@@ -69,8 +69,7 @@ def appoint(host: Host, files: settings.Files) -> None:
     require_no_balancer([host])  # the question and the images may have taken minutes
     settings.write(host.engine, REGISTRAR_IMAGE, settings.ON_HOST, files)
     options = ["--rm", "--network=none", "--userns=host", "--security-opt=label=disable", f"--volumes-from={AGENT}"]
-    for variable in PROXY_VARIABLES:  # those of this machine's Docker client stay here
-        options += [f"--env={variable}=", f"--env={variable.lower()}="]
+    options += WITHOUT_PROXY
     step = ["-m", "rosterd_node.hosts.setup", "add_balancer", f"--settings={settings.ON_HOST}"]
     command = ["docker", "run", *options, "--user=900:900", "--entrypoint=python", REGISTRAR_IMAGE, *step]
     done = run(command, {**host.engine.environ, "DOCKER_DEFAULT_PLATFORM": ""})

@@ -55,9 +55,7 @@ def _hand_over(host: Host, path: str, owned: Ownership) -> None:
     api = host.engine.api
     script = f"chown {owned.uid}:{owned.gid} /file && chmod {owned.modes[CONTENT] | 0o444:o} /file"
     config = api.create_host_config(binds=[f"{path}:/file"], network_mode="none", security_opt=["label=disable"])
-    container = api.create_container(
-        host.image, entrypoint=["sh", "-c", script], user="0", host_config=config, use_config_proxy=False
-    )["Id"]
+    container = api.create_container(host.image, entrypoint=["sh", "-c", script], user="0", host_config=config)["Id"]
     try:
         api.start(container)
         if api.wait(container)["StatusCode"]:

@@ -30,6 +30,7 @@ from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh
 from rosterd_ctl.remote.conversation import Conversation, Program
+from rosterd_node.hosts.containers import PROXY_VARIABLES
 
 FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
 """What any call to an engine may raise."""
@@ -39,6 +40,8 @@ LOAD_TIMEOUT_S: Final = 3600
 """An engine is silent while it unpacks an image."""
 IDLE_CONNECTIONS: Final = 2
 """Each may take one of sshd's sessions."""
+WITHOUT_PROXY: Final = tuple(f"--env={spelled}=" for name in PROXY_VARIABLES for spelled in (name, name.lower()))
+"""For `docker run`, which would add the proxy of this machine's client."""
 _WHERE: Final = "Rosterctl-Host"
 
 
@@ -53,6 +56,11 @@ class _Client(docker.APIClient):
     """Names its host in every error, since most calls go to several hosts at once."""
 
     where = ""
+
+    def create_container(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401
+        """The SDK would add the proxy of this machine's client, with its password."""
+        options["use_config_proxy"] = False
+        return super().create_container(*arguments, **options)
 
     def mount(self, prefix: str, adapter: BaseAdapter) -> None:
         if isinstance(adapter, UnixHTTPAdapter):
@@ -140,7 +148,7 @@ class Engine:
 
     def run_attached(self, arguments: Sequence[str], end_within_s: float) -> Conversation:
         """Start a container with these arguments of `docker run`, to exchange lines with it."""
-        return Program(["docker", "run", "--interactive", *arguments], self.environ, end_within_s)
+        return Program(["docker", "run", "--interactive", *WITHOUT_PROXY, *arguments], self.environ, end_within_s)
 
     def save(self, image: str, file: IO[bytes]) -> None:
         """The containerd store has to be told the platform of a pulled image. A client before 28 lacks that option."""
