@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from docker.errors import APIError
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.project.model import Storage
+from rosterd_ctl.project.model import Document, Storage
 from rosterd_ctl.project.sources import SEEDED_AT
 from rosterd_ctl.release.history import History, newest
 from rosterd_ctl.release.ledger import Ledger, ledger_in, merged
@@ -85,13 +85,23 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
         neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
         fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
         image_environments={image_id: environment_in(image) for image_id, image in images.items()},
-        image_dates={fingerprint_of(image): date_of(image) for image in images.values()},
+        image_dates=_image_dates(host, project, history, images.values()),
         volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
         networks={network["Name"]: network for network in engine.api.networks()},
         untouched=untouched,
         now=engine.now(),
     )
     return state, history, ledger
+
+
+def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Document]) -> dict[str, str]:
+    """A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date."""
+    dates = {fingerprint_of(image): date_of(image) for image in in_use}
+    for name, service in history.services.items():
+        is_unused = host.name in history.hosts_of(name) and service.image.fingerprint not in dates
+        if is_unused and (image := host.engine.image(service.image.tag_in(project))):
+            dates[service.image.fingerprint] = date_of(image)
+    return dates
 
 
 def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:

@@ -90,12 +90,19 @@ def test_the_old_version_runs_after_a_prune_during_a_bad_release(empty):
     assert pruned not in world.web1.docker.all()
 
 
-def test_the_date_of_an_image_outlasts_its_container(empty):
+@pytest.mark.parametrize("lost", ["image", "ledger"])
+def test_the_date_of_an_image_outlasts_its_container(empty, tmp_path, lost):
     world, docker = empty, empty.web1.docker
     world.images["db"]["Created"] = "2026-06-01T00:00:00Z"
     ends(world.deploy(), 0)
     (database,) = docker.running("db")
     docker.remove_container(database.id, force=True)
+    if lost == "image":
+        docker.prune_images()
+    else:
+        first, second = tmp_path.rglob("ledger.json")
+        first.unlink()
+        second.unlink()
     world.build("db")
     assert "2026-06-01" in ends(world.deploy("db", is_dry_run=True), 0).output
 
