@@ -155,6 +155,7 @@ class Engine:
         found = self.inspect_image(image)
         platform = "/".join(found[key] for key in ("Os", "Architecture", "Variant") if found.get(key))
         attempts = [[f"--platform={platform}"], []] if "Descriptor" in found else [[]]
+        cause = ""
         for options in attempts:
             os.lseek(file.fileno(), 0, os.SEEK_SET)
             file.truncate(0)
@@ -162,8 +163,9 @@ class Engine:
             done = subprocess.run(command, env=self.environ, stdout=file, stderr=subprocess.PIPE, check=False)
             if done.returncode == 0:
                 return
+            cause = done.stderr.decode(errors="replace").strip()
         raise CtlError(
-            f"`docker save` has failed: {done.stderr.decode(errors='replace').strip()}\nIt needs room in "
+            f"`docker save` has failed: {cause}\nIt needs room in "
             f"{tempfile.gettempdir()}, and with the containerd store Docker 28 for another processor's image"
         )
 

@@ -181,9 +181,10 @@ def _is_verified(image: Document) -> bool:
 def _size_above(engine: Engine, image: Document, layers: int) -> int:
     """Return at least the size of what follows these leading layers. A history begins with the last step."""
     try:
-        sizes: list[int] = [step["Size"] for step in engine.api.history(image["Id"]) or () if step["Size"]]
+        steps = engine.api.history(image["Id"]) or ()  # type: ignore[no-untyped-call]
     except APIError:  # the containerd store has none for another processor
-        sizes = []
+        steps = ()
+    sizes: list[int] = [step["Size"] for step in steps if step["Size"]]
     return sum(sizes[: len(_layers_of(image)) - layers]) if sizes else int(image["Size"])
 
 
