@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.project.model import Mount, Project, Service
-from rosterd_ctl.project.ownership import stays_readable
+from rosterd_ctl.project.ownership import ownership_of, stays_readable
 from rosterd_ctl.project.spelling import portable
 from rosterd_ctl.release.history import History
 from rosterd_ctl.remote.running import DETAILS, Container, HostState
@@ -73,3 +73,20 @@ def has_been_open(hosts: Sequence[HostState], history: History, service: Service
     if released is None or released.details.get("access", {}).get(mount.target) != mount.access:
         return False
     return stays_readable(released, mount)
+
+
+def as_private_as_released(project: Project, history: History) -> Project:
+    """Git does not store who may read a file, so a colleague's clone would open a key to all users."""
+    services = dict(project.services)
+    for name in services.keys() & history.services.keys():
+        mounts = tuple(_as_private(mount, history.services[name]) for mount in services[name].mounts)
+        services[name] = replace(services[name], mounts=mounts)
+    return replace(project, services=services)
+
+
+def _as_private(mount: Mount, released: Service) -> Mount:
+    owned = ownership_of(released, mount)
+    if owned is None or mount.target in released.details.get("access", {}):
+        return mount
+    modes = {name: mode & (0o700 | owned.modes.get(name, mode)) for name, mode in mount.modes.items()}
+    return replace(mount, modes=modes)

@@ -129,7 +129,7 @@ def _of_this_machine(wanted: Definitions, service: Service) -> Iterator[str]:
                 remedy = "write that path without ${HOME}"
                 if not mount.is_writable:
                     remedy += f", or {mount.in_home} to send your own copy"
-                yield f"{mount.target} stays at {mount.source} on {host.name}: {remedy}"
+                yield f"{mount.target} is {mount.source} of {host.name}, and empty if that is missing: {remedy}"
 
 
 def _of_mounts(wanted: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:

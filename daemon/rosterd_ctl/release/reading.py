@@ -12,7 +12,7 @@ from rosterd_ctl.project.model import Image, Project
 from rosterd_ctl.project.ownership import with_owners
 from rosterd_ctl.project.seccomp import with_profiles
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.continuity import has_been_open
+from rosterd_ctl.release.continuity import as_private_as_released, has_been_open
 from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.release.placement import device_path
 from rosterd_ctl.release.supplies import Supplies
@@ -32,7 +32,7 @@ def project_for(
     if sources.local_paths:
         sources = sources.with_places(fixed_places(sources.local_paths, seen.states, seen.history, is_on_hosts))
     supplies.archives.update(sources.archives)
-    project = project_of(sources.config, images, sources.mounts)
+    project = as_private_as_released(project_of(sources.config, images, sources.mounts), seen.history)
     volumes = dict(project.volumes)
     for name, folder in sources.devices.items():
         device = device_path(project.name, name, folder, seen.states, seen.history.layout)

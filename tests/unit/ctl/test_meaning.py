@@ -8,7 +8,7 @@ import pytest
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.continuity import has_been_open
+from rosterd_ctl.release.continuity import as_private_as_released, has_been_open
 from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.remote.running import DETAILS
 from tests.unit.ctl.world import World, bind
@@ -168,3 +168,16 @@ def test_secret_whose_mode_was_ignored_stays_readable_until_that_is_edited(world
     assert [released_mode(), released_mode()] == [0o444, 0o444]
     use["gid"] = "1000"
     assert [released_mode(), released_mode()] == [0o400, 0o400]
+
+
+def test_key_stays_private_when_a_colleagues_clone_has_it_open(world):
+    world.services["worker"]["volumes"] = [bind("./key", "/key", read_only=True)]
+    (world.folder / "key").write_text("private")
+    for mode in (0o600, 0o644):
+        (world.folder / "key").chmod(mode)
+        project = with_owners(
+            as_private_as_released(world.project(), world.history), lambda _: (8, 8), lambda *_: False
+        )
+        worker = project.services["worker"]
+        assert ownership_of(worker, *worker.mounts).modes == {"content": 0o600}
+        world.deploy(project=project)
