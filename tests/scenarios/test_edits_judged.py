@@ -95,8 +95,9 @@ def test_template_that_fails_for_some_members_only_is_reported_once(
     """The present servers stay, and the error ends when the template accepts all members again."""
     mark = balancer.daemon.mark()
     line = "{% for service in services if service.servers|length == 2 %}{{ nonsense }}{% endfor %}\n"
-    balancer.edit_template(balancer.template.read_text() + line)
-    balancer.daemon.wait_event("config.candidate_loaded", mark)
+    # The reload ends the edit's trial, in which a second member would get it rejected.
+    balancer.edit_template(balancer.template.read_text() + line + "backend edited\n")
+    balancer.daemon.wait_event("proxy.reloaded", mark)
     balancer.wait_converged()
     mark = balancer.daemon.mark()
     second = add_web()
