@@ -8,7 +8,8 @@ from typing import Final
 import click
 
 from rosterd.cli import app as daemon_app
-from rosterd_ctl.cli import OF_BALANCER, OF_HOST, app
+from rosterd_ctl.cli import app
+from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
 from rosterd_ctl.cluster.script import SCRIPT
 from tools.reference.tables import as_code, table
 

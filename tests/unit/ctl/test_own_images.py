@@ -83,7 +83,12 @@ def test_named_image_is_sent_although_it_has_the_labels_of_the_running_one(built
 def test_sources_change_only_with_what_goes_into_an_image(tmp_path):
     sources = of_tree(HOME)
     image_sources.unpack(sources, tmp_path)
-    for name in ("haproxy/.DS_Store", "haproxy/README.md", "daemon/rosterd_ctl/cli.py", "compose/containers/images.py"):
+    for name in (
+        "haproxy/.DS_Store",
+        "haproxy/README.md",
+        "daemon/rosterd_ctl/jobs.py",
+        "compose/containers/images.py",
+    ):
         (tmp_path / name).write_text("other")
     assert labels_of(of_tree(tmp_path)) == labels_of(sources)
     for name in ("compose/Dockerfile", "requirements/registrar.lock", "daemon/rosterd/errors.py"):

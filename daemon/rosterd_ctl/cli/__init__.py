@@ -1,0 +1,55 @@
+"""The command line of `rosterctl`."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+import click
+
+from rosterd_ctl.cli import hosts, logs, passed_on, releases
+from rosterd_ctl.cli.options import project_options
+from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_ctl.console import interrupt_on_signals, say
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.output import check_writes
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+
+COMMANDS: Final = (
+    hosts.setup,
+    releases.deploy,
+    releases.rollback,
+    releases.history,
+    logs.logs,
+    releases.snapshots,
+    releases.restore_snapshot,
+    hosts.passwd,
+    *passed_on.COMMANDS,
+)
+
+
+class _Group(click.Group):
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
+        own = [name for name in self.commands if name not in OF_BALANCER | OF_HOST]
+        for title, names in (("A project", own), ("The balancer", OF_BALANCER), ("One host", OF_HOST)):
+            with formatter.section(title):
+                formatter.write_dl([(name, self.commands[name].get_short_help_str(70)) for name in names])
+
+
+@click.group("rosterctl", cls=_Group, commands=COMMANDS, params=project_options("-f", "--file"))
+@click.version_option(package_name="rosterd")
+def app() -> None:
+    """Release a Compose project on Docker hosts, behind rosterd. Run it in the project's folder.
+
+    Exit codes: 0 done, 1 failed or undone, 2 refused before anything was changed.
+    """
+
+
+def main() -> None:
+    interrupt_on_signals()
+    check_writes()
+    try:
+        app(prog_name="rosterctl")
+    except FAILURES as error:
+        say(f"rosterctl: {cause_of(error)}")
+        sys.exit(error.exit_code if isinstance(error, CtlError) else 1)

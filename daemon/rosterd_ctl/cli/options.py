@@ -1,0 +1,40 @@
+"""The options that several commands have."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from rosterd_ctl.project.checkout import Selection
+
+Command = Callable[..., None]
+
+yes_option = click.option("--yes", is_flag=True, help="Agree to all questions")
+
+
+def project_options(*file_flags: str) -> list[click.Option]:
+    """They may stand before the command, as for Compose, or after it."""
+
+    def note(context: click.Context, option: click.Parameter, value: str | tuple[object, ...] | None) -> None:
+        chosen = context.meta.setdefault(__name__, {})
+        if isinstance(value, tuple):
+            chosen[option.name] = (*chosen.get(option.name, ()), *value)
+        elif value:
+            chosen[option.name] = value
+
+    file = click.Path(dir_okay=False, path_type=Path)
+    option = functools.partial(click.Option, expose_value=False, callback=note)
+    return [
+        option([*file_flags, "files"], type=file, multiple=True, help="A Compose file"),
+        option(["-p", "--project-name", "name"], metavar="NAME", help="The project's name"),
+        option(["--env-file", "env_files"], type=file, multiple=True, help="A file with variables for Compose"),
+        option(["--profile", "profiles"], metavar="NAME", multiple=True, help="A Compose profile to turn on"),
+        option(["--on", "hosts"], metavar="HOST", multiple=True, help="A host, in place of x-rosterd.hosts"),
+    ]
+
+
+def chosen_project() -> Selection:
+    return Selection(**click.get_current_context().meta.get(__name__, {}))

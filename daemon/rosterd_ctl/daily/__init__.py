@@ -1,0 +1,1 @@
+"""The work between releases, on what the hosts keep of a project."""
