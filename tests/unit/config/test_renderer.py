@@ -29,11 +29,15 @@ MARK = "description rosterd:{{ structure }}\n"
 
 
 @pytest.fixture(scope="module")
-def renderer() -> Iterator[Renderer]:
-    """A process that renders."""
-    made = Renderer()
-    yield made
-    made.close()
+def child() -> Iterator[RenderChild]:
+    with closing(RenderChild()) as process:
+        yield process
+
+
+@pytest.fixture
+def renderer(child) -> Renderer:
+    """The tests share the process, but no renderer, whose lock belongs to one event loop."""
+    return Renderer(child)
 
 
 @pytest.mark.parametrize(
@@ -176,6 +180,7 @@ def copies():
 async def test_endless_edit_runs_beside_the_applied_template_and_leaves_no_process(renderer, end):
     applied = await renderer.revision(Settings(), Template("t.j2", MARK))
     endless = Template("t.j2", "{{ 9 ** (9 ** 9) }}")
+    await until(lambda: not copies())  # those of earlier edits
     edit = asyncio.create_task(combine_edit(renderer, Rollout(applied, None), Settings(), endless))
     await until(copies)
     assert await renderer.revision(Settings(), applied.template) == applied
