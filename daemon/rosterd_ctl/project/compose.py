@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import run
 from rosterd_ctl.project import client, seccomp
+from rosterd_ctl.project.env_files import private_file
 from rosterd_ctl.project.model import Document
 
 HOME: Final = "$HOME"
@@ -30,6 +32,17 @@ def create(environ: Mapping[str, str], document: Document, service: str, total: 
         done = run(command, client.without_proxy(_environ(environ), Path(folder)), text)
     if done.returncode:
         raise CtlError(f"Compose cannot create {service}:\n{done.stderr.strip()}")
+
+
+@contextlib.contextmanager
+def with_free_input(
+    environ: Mapping[str, str], document: Document, service: str
+) -> Iterator[tuple[list[str], dict[str, str]]]:
+    """Yield the start of a command and its variables, for a Compose that leaves standard input to a container."""
+    with tempfile.TemporaryDirectory() as folder:
+        text = _text_of(seccomp.with_file(document, service, Path(folder)))
+        with private_file("rosterctl-run-", text.encode()) as file:
+            yield [*_COMMAND[:-1], file], client.without_proxy(_environ(environ), Path(folder))
 
 
 def objection(environ: Mapping[str, str], document: Document) -> str:

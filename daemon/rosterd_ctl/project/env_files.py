@@ -20,14 +20,11 @@ class EnvFiles:
     @contextlib.contextmanager
     def options(self) -> Iterator[list[str]]:
         """Yield them for one run of Compose. It reads each file more than once, so it gets a private copy of a pipe."""
-        folder = _IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
         with contextlib.ExitStack() as stack:
-            copies = {}
-            for path, content in self._piped.items():
-                copy = stack.enter_context(tempfile.NamedTemporaryFile(prefix="piped-env-file-", dir=folder))
-                copy.write(content)
-                copy.flush()
-                copies[path] = copy.name
+            copies = {
+                path: stack.enter_context(private_file("piped-env-file-", content))
+                for path, content in self._piped.items()
+            }
             yield [f"--env-file={copies.get(path, path)}" for path in self.paths]
 
     def text_of(self, path: Path) -> str:
@@ -37,6 +34,16 @@ class EnvFiles:
         except OSError:
             return ""
         return content.decode("utf-8-sig", "replace")
+
+
+@contextlib.contextmanager
+def private_file(prefix: str, content: bytes) -> Iterator[str]:
+    """Yield the path of a file for secrets, which lies in memory where the system allows."""
+    folder = _IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
+    with tempfile.NamedTemporaryFile(prefix=prefix, dir=folder) as file:
+        file.write(content)
+        file.flush()
+        yield file.name
 
 
 def _is_stream(path: Path) -> bool:
