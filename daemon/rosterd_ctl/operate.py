@@ -1,11 +1,11 @@
-"""The commands between releases: history, passwords, and those of the balancer."""
+"""The commands between releases: history and passwords."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from pathlib import Path
 
 import click
@@ -13,16 +13,13 @@ import click
 from rosterd_ctl.cluster import settings
 from rosterd_ctl.console import confirm, print_table, say
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.jobs import in_parallel, meanwhile
-from rosterd_ctl.output import relay
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.project.model import Kind
-from rosterd_ctl.release.drift import drift, of_retired
 from rosterd_ctl.release.history import Release
 from rosterd_ctl.release.supplies import tagged_on
-from rosterd_ctl.release.survey import retired_on, returned_hosts, survey
-from rosterd_ctl.remote.hosts import BALANCER, balancer_among, members, reachable
-from rosterd_ctl.remote.running import lock_of
+from rosterd_ctl.release.survey import survey
+from rosterd_ctl.remote.hosts import balancer_among, members, reachable
 
 
 def show_history(targets: Targets, *, as_json: bool) -> None:
@@ -58,33 +55,6 @@ def _lost_images(release: Release, on_hosts: Collection[str]) -> list[str]:
     """Return the images that a rollback to a release needs, and that no host has."""
     needed = (service.image for service in release.services.values() if service.kind in (Kind.SITE, Kind.WORKER))
     return sorted({str(image) for image in needed if image.fingerprint not in on_hosts})
-
-
-def on_balancer(targets: Targets, arguments: Sequence[str]) -> int:
-    """Run a command of `rosterd`. The status also answers for the project's workers and databases."""
-    with contextlib.ExitStack() as stack:
-        hosts = reachable(targets.urls, stack)
-        terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
-        command = ["docker", "exec", "--interactive", *terminal, BALANCER, "rosterd", *arguments]
-        environ = balancer_among(hosts).engine.environ
-        if arguments[0] != "status" or not targets.name:
-            return relay(command, environ)
-        with meanwhile(lambda: survey(hosts, targets.project)) as surveyed:
-            exit_code = relay(command, environ)
-        seen = surveyed.result()
-        hosts += returned_hosts(hosts, targets.project, seen.ledger, lambda urls: members(urls, stack))
-        retired = [
-            of_retired(container, host.name) for host, container in retired_on(hosts, targets.project, seen.ledger)
-        ]
-    if any(
-        each.name == lock_of(targets.project) and each.is_running for state in seen.states for each in state.neighbours
-    ):
-        say(f"note: {targets.project} is being released")
-        return exit_code
-    problems = [*drift(seen.states, seen.history), *retired]
-    for problem in problems:
-        say(f"warning: {problem}")
-    return exit_code or int(bool(problems))
 
 
 def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> None:

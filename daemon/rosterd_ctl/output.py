@@ -6,7 +6,7 @@ import io
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, cast
+from typing import IO, TYPE_CHECKING, cast
 
 from rosterd_ctl.errors import CtlError
 
@@ -36,11 +36,11 @@ def check_writes() -> None:
         sys.stdout = io.TextIOWrapper(file, sys.stdout.encoding, sys.stdout.errors, line_buffering=True)
 
 
-def relay(command: Sequence[str], environ: Mapping[str, str]) -> int:
+def relay(command: Sequence[str], environ: Mapping[str, str], stdin: IO[bytes] | None = None) -> int:
     """Run a command, and write its output. `docker` may exit with 0 although its own writes have failed."""
     if sys.stdout.isatty():
-        return subprocess.call(command, env=environ)
-    with subprocess.Popen(command, env=environ, stdout=subprocess.PIPE) as process:
+        return subprocess.call(command, env=environ, stdin=stdin)
+    with subprocess.Popen(command, env=environ, stdin=stdin, stdout=subprocess.PIPE) as process:
         try:
             while chunk := cast("io.BufferedReader", process.stdout).read1():
                 sys.stdout.buffer.write(chunk)

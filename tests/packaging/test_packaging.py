@@ -206,6 +206,8 @@ def test_installation_with_locked_packages_is_complete(environment: Environment)
     environment.runs("pip", "check")
     assert environment.runs("rosterd", "--version") == f"rosterd {__version__}\n"
     assert "  run " in environment.runs("rosterd", "--help")
+    assert "--dry-run" in environment.runs("rosterctl", "keys", "rotate", "--help")
+    assert "--purge" in environment.runs("rosterctl", "leave", "--help")
 
 
 def test_installed_settings_and_template_pass_the_check(environment: Environment) -> None:

@@ -9,8 +9,8 @@ import click
 
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import app
+from rosterd_ctl.cli.borrowed_help import described, usage_of_script
 from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
-from rosterd_ctl.cluster.script import SCRIPT
 from tools.reference.tables import as_code, table
 
 PAGE: Final = """\
@@ -31,7 +31,8 @@ Every command takes these options, before or after its name. After `logs` and `e
 
 rosterctl runs these commands in the container of the first balancer that responds. `--on HOST` chooses another
 balancer. A FILE is a path in that container. To use a file on your own machine, give `-` and redirect the input or the
-output. A NODE is [a container](hosts.md#names-in-commands), such as `shop-app-1@web2`.
+output; `record --save` and `replay` also take its name.
+A NODE is [a container](hosts.md#names-in-commands), such as `shop-app-1@web2`.
 
 {of_balancer}
 ## One host
@@ -47,11 +48,9 @@ In the other set-ups, the balancer's commands begin with `rosterd`, and `--setti
 `man rosterd` also describes {of_daemon_alone}.
 """
 
-SHARED: Final = frozenset({"settings", *(option.name for option in app.params)})
+SHARED: Final = frozenset(option.name for option in app.params)
 """The options that the page explains once."""
 
-USAGE_LINE: Final = re.compile(r"^  (\S.*?)  +(\S.*)$", re.MULTILINE)
-PASSED_ON: Final = re.compile(rf"`rosterd (?=(?:{'|'.join(OF_BALANCER)})\b)")
 RANGE: Final = re.compile(r"(; )?([\d.]+<=)?x[<>]=[\d.]+")
 """Click's notation, such as `x>=1`. A command names the range when it refuses a value."""
 
@@ -59,11 +58,12 @@ RANGE: Final = re.compile(r"(; )?([\d.]+<=)?x[<>]=[\d.]+")
 def page() -> str:
     of_project = [name for name in app.commands if name not in OF_BALANCER | OF_HOST]
     of_daemon_alone = [name for name in daemon_app.commands if name not in OF_BALANCER]
-    usage = _usage_of_script()
+    of_balancer = click.Group(commands=[described(app.commands[name]) for name in OF_BALANCER])
+    usage = {word: (f"`{form}`", meaning) for word, (form, meaning) in usage_of_script().items()}
     return PAGE.format(
         shared=_options(app, [option for option in app.params if option.name != "version"]),
         of_project="\n".join(_sections("rosterctl", app, of_project)),
-        of_balancer="\n".join(_sections("rosterctl", daemon_app, OF_BALANCER)),
+        of_balancer="\n".join(_sections("rosterctl", of_balancer, OF_BALANCER)),
         of_host=table(("command", "meaning"), (usage[name] for name in OF_HOST)),
         host_options=table(
             ("option", "meaning"), (usage[flag] for flag in ("--name", "--address", "--no-proxy", "--json"))
@@ -83,22 +83,12 @@ def _sections(path: str, group: click.Group, names: Iterable[str]) -> Iterator[s
         yield f"### {path} {name}\n"
         if arguments := command.collect_usage_pieces(click.Context(command))[1:]:
             yield f"`{path} {name} {' '.join(arguments)}`\n"
-        yield _as_typed(inspect.cleandoc(command.help or "")) + "\n"
+        yield inspect.cleandoc(command.help or "") + "\n"
         if options := [each for each in command.params if isinstance(each, click.Option) and each.name not in SHARED]:
             yield _options(command, options)
 
 
 def _options(command: click.Command, options: Iterable[click.Parameter]) -> str:
     records = filter(None, (option.get_help_record(click.Context(command)) for option in options))
-    rows = ((f"`{flags}`", _as_typed(RANGE.sub("", text).removesuffix("  []"))) for flags, text in records)
+    rows = ((f"`{flags}`", RANGE.sub("", text).removesuffix("  []")) for flags, text in records)
     return table(("option", "meaning"), rows)
-
-
-def _as_typed(help_text: str) -> str:
-    return PASSED_ON.sub("`rosterctl ", help_text)
-
-
-def _usage_of_script() -> dict[str, tuple[str, str]]:
-    """Return a row for each command and option of `rosterd-host`, by its first word."""
-    usage = SCRIPT.read_text(encoding="utf-8").partition("usage: ")[2].partition("\nEND\n")[0]
-    return {form.split()[0]: (f"`{form}`", meaning) for form, meaning in USAGE_LINE.findall(usage)}

@@ -6,15 +6,17 @@ import contextlib
 import functools
 import sys
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Final
 
 import click
 
-from rosterd_ctl import operate
+from rosterd_ctl.cli import borrowed_help
 from rosterd_ctl.cli.options import chosen_project, project_options
 from rosterd_ctl.cluster.script import run_script
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.passing import calls, recordings, status
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import balancer_among, reachable
@@ -53,15 +55,34 @@ OF_HOST: Final = {
 }
 
 
-def _on_balancer(name: str, arguments: Sequence[str]) -> None:
+def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) -> None:
+    if "--help" in arguments:
+        click.echo(borrowed_help.of_balancer(click.get_current_context(), arguments))
+        return
+    if name == "status":
+        sys.exit(status.show(_chosen_targets, arguments))
+    with contextlib.ExitStack() as stack:
+        balancer = balancer_among(reachable(_chosen_targets().urls, stack))
+        if name == "record":
+            exit_code = recordings.record(balancer, arguments, save)
+        elif name == "replay":
+            exit_code = recordings.replay(balancer, arguments)
+        else:
+            exit_code = calls.attached(balancer, [name, *arguments])
+    sys.exit(exit_code)
+
+
+def _chosen_targets() -> Targets:
+    """With --on, a command is about that balancer alone."""
     selection = chosen_project()
     targets = Checkout(selection).targets()
-    if selection.hosts:
-        targets = Targets("", selection.hosts)
-    sys.exit(operate.on_balancer(targets, [name, *arguments]))
+    return Targets("", selection.hosts) if selection.hosts else targets
 
 
 def _on_host(name: str, arguments: Sequence[str]) -> None:
+    if "--help" in arguments or "-h" in arguments:
+        click.echo(borrowed_help.of_host(click.get_current_context()))
+        return
     selection = chosen_project()
     checkout = Checkout(selection)
     urls = selection.hosts or checkout.targets().urls
@@ -77,7 +98,7 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
         else:
             raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
         exit_code = run_script(engine, [name, *arguments], checkout.folder)
-    if name == "restore" and not exit_code and {"-h", "--help"}.isdisjoint(arguments):
+    if name == "restore" and not exit_code:
         say("done: the balancer is back; `rosterctl deploy` starts each project's containers")
     sys.exit(exit_code)
 
@@ -85,11 +106,15 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
 def _pass_on(name: str, summary: str, run: Callable[[str, Sequence[str]], None]) -> click.Command:
     """Return a command whose arguments, and whose help, are another program's."""
     file_flags = ("--file",) if name == "events" else ("-f", "--file")  # there, -f follows
+    options = project_options(*file_flags)
+    if name == "record":
+        file = click.Path(dir_okay=False, readable=False, path_type=Path)
+        options.insert(0, click.Option(["--save"], type=file, help="Save on this machine, readable by you alone"))
     return click.Command(
         name,
         {"ignore_unknown_options": True},
         callback=functools.partial(run, name),
-        params=[*project_options(*file_flags), click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
+        params=[*options, click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
         help=summary,
         add_help_option=False,
     )

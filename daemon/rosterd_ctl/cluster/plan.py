@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.pasted import rosterctl_on
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +59,7 @@ def steps_for(
 ) -> list[Step]:
     """All are keyed by URLs, and `found` has the order of the Compose file. Raises Refused."""
     members = {url: member for url, member in found.items() if member}
-    if len({member.key for member in members.values()}) > 1:
-        raise Refused("these hosts are in different clusters: take some out of theirs with `rosterctl leave --on HOST`")
+    _require_one_cluster(members)
     founder = None if members else next(iter(found))
     successor = _successor_among(members, balancers)
     steps = []
@@ -79,6 +79,16 @@ def steps_for(
                 address = ""
         steps.append(Step(url, action, has_balancer, address))
     return sorted(steps, key=_turn)
+
+
+def _require_one_cluster(members: Mapping[str, Member]) -> None:
+    first = next(iter(members), "")
+    for url, member in members.items():
+        if member.key != members[first].key:
+            raise Refused(
+                f"{title_of(first)} and {title_of(url)} are in different clusters: take one out of its own, "
+                f"which ends its sites there, as with {rosterctl_on(url or 'default', 'leave')}"
+            )
 
 
 def _successor_among(members: Mapping[str, Member], balancers: Collection[str]) -> str | None:

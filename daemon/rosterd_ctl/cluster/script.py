@@ -35,7 +35,7 @@ def require(engine: Engine, *arguments: str, text: str = "") -> str:
 
 def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
     """Run `rosterd-host` with the user's input and output. A new host first gets the images and the settings."""
-    if arguments[0] in ("init", "join", "restore") and "--help" not in arguments and not engine.container(AGENT):
+    if arguments[0] in ("init", "join", "restore") and not engine.container(AGENT):
         with connect("") as local:
             own_images.equip(local, engine)
         if "--settings" not in arguments:

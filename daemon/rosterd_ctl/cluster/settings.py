@@ -20,6 +20,7 @@ from rosterd_ctl.cluster import open_projects
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.pasted import rosterctl_on
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
@@ -84,7 +85,7 @@ class Edit:
             write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, earlier)
             if must_restart:
                 _restart_daemon(balancer)
-            raise CtlError(f"{balancer.name} keeps its earlier settings: {_localized(error)}")
+            raise CtlError(f"{balancer.name} keeps its earlier settings: {localized(error)}")
         say(f"{balancer.name} has applied {', '.join(sorted(changed))}")
 
 
@@ -129,7 +130,7 @@ def check(engine: Engine, image: str, files: Files) -> None:
         )
         api.start(container)
         exit_code = api.wait(container)["StatusCode"]
-        complaints = _localized(api.logs(container, stdout=bool(exit_code)).decode(errors="replace").strip())
+        complaints = localized(api.logs(container, stdout=bool(exit_code)).decode(errors="replace").strip())
     finally:
         api.remove_container(container, force=True)
     if exit_code:
@@ -172,7 +173,7 @@ def _why_not_applied(balancer: Host) -> str:
         error = _status(balancer).get("blueprint", {}).get("error", "")
         if error or not is_pending or _needs_restart(balancer):
             return str(error)
-    return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see `rosterctl status`"
+    return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see {rosterctl_on(balancer.url, 'status')}"
 
 
 def _status(balancer: Host) -> Document:
@@ -201,8 +202,9 @@ def _restart_daemon(balancer: Host) -> str:
         if _status(balancer).get("ready"):
             return _why_not_applied(balancer)
         time.sleep(1)
-    return f"rosterd is not ready with the new ones: see `docker logs {BALANCER}` there"
+    return f"rosterd is not ready with the new ones: see {rosterctl_on(balancer.url, 'logs', BALANCER)}"
 
 
-def _localized(message: str) -> str:
-    return message.replace(f"{IN_BALANCER}/{MAIN}", f"{LOCAL}/{MAIN}")
+def localized(message: str) -> str:
+    """Name the files as the user has them."""
+    return message.replace(f"{IN_BALANCER}/", f"{LOCAL}/")

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
 from rosterd_ctl.release import reach, snapshot_checks
 from rosterd_ctl.release.definitions import Definitions, lenders
@@ -89,7 +90,7 @@ def of_renaming(
         if shared := _routes(service.labels) & _routes(container.labels):
             yield (
                 f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
-                f"{container.name} on {there.name} first, which interrupts the site"
+                f"{container.name} on {there.name} first, which interrupts the site: {_removal(container, there)}"
             )
     for host in wanted.placement.hosts[service.name]:
         for mount in (each for each in wanted.mounts(service, host) if each.holds_data):
@@ -100,10 +101,19 @@ def of_renaming(
                 if (there.name, before.source) != (host.name, mount.source):
                     yield (
                         f"it would not get the data of {container.service}, {before.source} on {there.name}: keep "
-                        f"the name {container.service} for this deploy, or remove the container {container.name}"
+                        f"the name {container.service} for this deploy, or run {_removal(container, there)}"
                     )
                 elif container.is_running:
-                    yield f"it would write {mount.source} beside {container.name}: stop that one on {host.name} first"
+                    stop = docker_on(host.url, "stop", container.name)
+                    yield f"it would write {mount.source} beside {container.name}: first run {stop}"
+
+
+def _removal(container: Container, host: HostState) -> str:
+    """`rm --force` would kill a database."""
+    remove = docker_on(host.url, "rm", container.name)
+    if container.is_running:
+        return f"{docker_on(host.url, 'stop', container.name)} and {remove}"
+    return remove
 
 
 def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
@@ -115,7 +125,7 @@ def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Ite
             if present.source != mount.source:
                 yield (
                     f"{mount.target} is {present.source} on {host.name}, and would become {mount.source}: undo that "
-                    f"change, or copy the data and remove the container {container.name}"
+                    f"change, or copy the data and remove the container with {_removal(container, host)}"
                 )
 
 
@@ -125,7 +135,8 @@ def _attachments(wanted: Definitions, service: Service, host: HostState) -> Iter
         if other.name in service.attached_to | linked and host not in wanted.placement.hosts[other.name]:
             yield f"it uses the container of {other.name}, on another host: give both the same x-rosterd.hosts"
         if service.name in other.attached_to and host.running(other.name):
-            yield f"{other.name} uses its container, and would lose it: stop {other.name} on {host.name} first"
+            stop = docker_on(host.url, "stop", *(container.name for container in host.running(other.name)))
+            yield f"{other.name} uses its container, and would lose it: stop {other.name} first, with {stop}"
 
 
 def _taken(service: Service, host: HostState) -> Iterator[str]:
@@ -134,10 +145,14 @@ def _taken(service: Service, host: HostState) -> Iterator[str]:
     siblings = [each for each in host.containers if each.service != service.name]
     for other in (*host.neighbours, *siblings):
         if other.name == service.definition.get("container_name"):
-            yield f"another container on {host.name} is called {other.name}: remove it, or change container_name"
+            yield (
+                f"another container on {host.name} is called {other.name}: change container_name, "
+                f"or run {_removal(other, host)}"
+            )
         for port in service.fixed_ports:
             if other.is_running and any(map(port.collides_with, other.ports)):
-                yield f"{other.name} on {host.name} has the port {port.number}: stop it, or publish another port"
+                stop = docker_on(host.url, "stop", other.name)
+                yield f"{other.name} on {host.name} has the port {port.number}: publish another port, or run {stop}"
     for other in host.neighbours:
         if other.is_running and (shared := _routes(service.labels) & _routes(other.labels)):
             owner = other.labels.get(PROJECT, other.name)
@@ -187,7 +202,8 @@ def _networks(wanted: Definitions, service: Service, host: HostState) -> Iterato
         name, present = network["name"], host.networks.get(network["name"])
         if network.get("external"):
             if present is None:
-                yield f"{host.name} lacks the external network {name}: create it there with `docker network create`"
+                create = docker_on(host.url, "network", "create", name)
+                yield f"{host.name} lacks the external network {name}: create it with {create}"
         elif present is not None and not _is_same_network(network, present):
             yield f"the network {name} has changed, and Docker cannot change one that is in use: give it a new name"
 
@@ -197,11 +213,14 @@ def _volumes(wanted: Definitions, service: Service, host: HostState) -> Iterator
         volume, present = wanted.project.volumes[name], host.volumes.get(name)
         if volume.get("external"):
             if present is None:
-                yield f"{host.name} lacks the external volume {name}: create it there with `docker volume create`"
+                create = docker_on(host.url, "volume", "create", name)
+                yield f"{host.name} lacks the external volume {name}: create it with {create}"
         elif present is not None and not _has_same_driver(volume, present):
+            users = [user for user in host.containers if any(mount.source == name for mount in user.mounts.values())]
+            steps = [*(_removal(user, host) for user in users), docker_on(host.url, "volume", "rm", name)]
             yield (
                 f"the driver of the volume {name} has changed, which would empty it: undo that change, "
-                f"or remove the volume on {host.name} if it has no data"
+                f"or remove the volume on {host.name} if it has no data, with {', then '.join(steps)}"
             )
 
 

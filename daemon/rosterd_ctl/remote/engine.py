@@ -26,6 +26,7 @@ from urllib3.exceptions import HTTPError
 
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import run
+from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh
@@ -85,6 +86,7 @@ class Engine:
 
     api: docker.APIClient
     environ: Mapping[str, str]
+    url: str = ""
 
     @property
     def platform(self) -> str:
@@ -196,11 +198,12 @@ def connect(url: str) -> Iterator[Engine]:
         try:
             api = _Client(timeout=TIMEOUT_S, **kwargs_from_env(environ))
         except DockerException as error:
-            raise Refused(f"Docker does not respond at {where}: see that `docker ps` works there ({error})") from None
+            remedy = f"see that {docker_on(url, 'ps')} works"
+            raise Refused(f"Docker does not respond at {where}: {remedy} ({error})") from None
         api.where = where
         if not environ["DOCKER_HOST"].startswith("unix://"):  # a firewall may forget an idle connection
             api.headers["Connection"] = "close"
-        yield Engine(stack.enter_context(api), environ)
+        yield Engine(stack.enter_context(api), environ, url)
 
 
 def _variables_of_context(name: str) -> dict[str, str]:

@@ -159,8 +159,9 @@ def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
             local.tag(name, tag)
     if not has_copy or not is_for(local.inspect_image(tag), platform):
         raise Refused(
-            f"this machine has {name} for another processor, and cannot get it for {platform} too: remove it, "
-            f"so that it is pulled anew, or build it with `--platform {platform}`{_advice_on_buildx()}"
+            f"this machine has {name} for another processor, and cannot get it for {platform} too: run "
+            f"`docker image rm {name}`, so that it is pulled anew, or build it with "
+            f"`--platform {platform}`{_advice_on_buildx()}"
         )
 
 

@@ -1,0 +1,1 @@
+"""The commands that rosterctl passes to a balancer, and what it adds to them."""

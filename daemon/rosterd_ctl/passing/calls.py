@@ -1,0 +1,47 @@
+"""Runs a command of `rosterd` in a balancer's container."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Sequence
+from typing import IO, Final
+
+from rosterd_ctl.cluster.settings import localized
+from rosterd_ctl.jobs import run
+from rosterd_ctl.output import relay
+from rosterd_ctl.remote.hosts import BALANCER, Host
+
+_ABOUT_FILES: Final = ("check", "plan", "render")
+
+
+def attached(balancer: Host, arguments: Sequence[str]) -> int:
+    """Run it with the user's input and output."""
+    if arguments[0] in _ABOUT_FILES:
+        return _naming_local_files(balancer, arguments)
+    terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
+    return relay(_command(arguments, "--interactive", *terminal), balancer.engine.environ)
+
+
+def captured(balancer: Host, arguments: Sequence[str], *, in_colour: bool = False) -> subprocess.CompletedProcess[str]:
+    """With `in_colour`, its errors are part of its output."""
+    terminal = ["--tty"] if in_colour else []
+    return run(_command(arguments, *terminal), balancer.engine.environ)
+
+
+def fed(balancer: Host, arguments: Sequence[str], file: IO[bytes]) -> int:
+    return relay(_command(arguments, "--interactive"), balancer.engine.environ, file)
+
+
+def _naming_local_files(balancer: Host, arguments: Sequence[str]) -> int:
+    """Only the errors change: a rendered configuration has to show the real paths."""
+    command = _command(arguments, "--interactive")
+    done = subprocess.run(command, env=balancer.engine.environ, capture_output=True, check=False)
+    sys.stderr.write(localized(done.stderr.decode(errors="replace")))
+    sys.stdout.buffer.write(done.stdout)
+    sys.stdout.buffer.flush()
+    return done.returncode
+
+
+def _command(arguments: Sequence[str], *options: str) -> list[str]:
+    return ["docker", "exec", *options, BALANCER, "rosterd", *arguments]

@@ -1,0 +1,63 @@
+"""Makes one verdict of the balancer's status and of what rosterctl has seen on the hosts. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+_WORDS: Final = {0: "OK", 1: "WARNING", 2: "CRITICAL", 3: "UNKNOWN"}
+"""By the exit codes of a monitoring plugin."""
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """What the balancer does not know."""
+
+    project: str = ""
+    unreachable: Sequence[str] = ()
+    problems: Sequence[str] = ()
+    is_being_released: bool = False
+    failure_code: int = 0
+    """The exit code of an error that has ended the survey."""
+
+    def exit_code(self, of_balancer: int) -> int:
+        return max(of_balancer, self.failure_code, int(bool(self.problems)))
+
+    @property
+    def of_hosts(self) -> list[str]:
+        return [f"{url} cannot be asked" for url in self.unreachable]
+
+
+def as_check(line: str, of_balancer: int, found: Findings) -> tuple[str, int]:
+    """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
+    exit_code = max(found.exit_code(of_balancer), int(bool(found.unreachable)))
+    own = [*found.of_hosts, *found.problems]
+    text = line.strip().removeprefix(f"{_WORDS.get(of_balancer)}: ") or "the balancer has printed no status"
+    parts = [*own, f"the balancer: {text}"] if exit_code > of_balancer else [text, *own]
+    return check_line(exit_code, "; ".join(parts)), exit_code
+
+
+def check_line(exit_code: int, text: str) -> str:
+    return f"{_WORDS.get(exit_code, 'UNKNOWN')}: {' '.join(text.split())}"
+
+
+def headline(of_balancer: str, found: Findings) -> str:
+    parts = found.of_hosts
+    if count := len(found.problems):
+        parts.append(f"{found.project} has {count} {'problem' if count == 1 else 'problems'}")
+    if not parts:
+        return of_balancer
+    return "; ".join([*parts, f"the balancer: {of_balancer or 'no status'}"])
+
+
+def as_json(status: str, of_balancer: int, found: Findings) -> str:
+    """Raises ValueError if the balancer has printed no whole status."""
+    project = {"name": found.project, "being_released": found.is_being_released, "problems": found.problems}
+    added = {
+        "ok": found.exit_code(of_balancer) == 0,
+        "project": project if found.project else None,
+        "unreachable_hosts": found.unreachable,
+    }
+    return json.dumps(added | json.loads(status), indent=2)
