@@ -34,7 +34,6 @@ from rosterd_ctl.remote.engine import FAILURES, Engine
 from rosterd_ctl.remote.hosts import Host, balancer_among
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.serving import Serving
-from rosterd_node.registrar.swap import remove
 
 FRESH_S: Final = 10.0
 """After a longer build the hosts are read again, since a colleague may have released meanwhile."""
@@ -213,7 +212,7 @@ class Releaser:
         hosts = [*self.hosts, *self._returned]
         for host, container in retired_on(hosts, self._project, self.seen.ledger):
             say(f"{container.service}: removing the retired {container.name} on {host.name}")
-            remove(host.engine.api, container.id)
+            host.remove(container.id)
         return self.seen.ledger.without_retired_on([host.name for host in hosts])
 
     def _recover(self, locks: Sequence[Lock]) -> Release | None:

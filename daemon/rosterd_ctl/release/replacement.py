@@ -115,7 +115,7 @@ class Replacement:
 
         def remove_new(lock: Lock) -> None:
             with contextlib.suppress(*FAILURES):
-                self._whole(lock).remove_new(lock.host.engine.api)
+                self._whole(lock).remove_new(lock.host.engine.api, lock.host.keep_log)
 
         def start_old(lock: Lock) -> None:
             if self.snapshot:

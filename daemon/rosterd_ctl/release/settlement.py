@@ -34,7 +34,6 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, HostState
-from rosterd_node.registrar.swap import remove
 
 POLL_S: Final = 1.0
 GRACE_S: Final = 1.5 * STEADY_S
@@ -204,7 +203,7 @@ class Settlement:
         return has_any
 
     def _remove(self, containers: Sequence[tuple[HostState, Container]]) -> None:
-        in_parallel(lambda found: remove(self._locks[found[0].name].host.engine.api, found[1].id), containers)
+        in_parallel(lambda found: self._locks[found[0].name].host.remove(found[1].id), containers)
 
     def _retire(self, goal: Sequence[Wanted], look: Look) -> None:
         """Have the balancers refuse the losing containers of the hosts that are out of reach."""

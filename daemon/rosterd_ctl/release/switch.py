@@ -23,7 +23,6 @@ from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
 from rosterd_node import deploy_protocol as protocol
 from rosterd_node.deploy_protocol import Cancel, Command, Engines, Judging, Renew, Report, Request, Verb
-from rosterd_node.registrar.swap import remove
 
 __all__ = ["Judging", "Run", "Switch"]
 
@@ -228,7 +227,7 @@ class Switch(threading.Thread):
                     host = hosts[container.host]
                     self._say(f"the last log lines on {host.name}:\n{host.last_lines(container.id)}")
             case Verb.REMOVE:
-                in_parallel(lambda gone: remove(hosts[gone.host].engine.api, gone.id), command.containers)
+                in_parallel(lambda gone: hosts[gone.host].remove(gone.id), command.containers)
 
 
 def _described(host: int, container: Container) -> protocol.Container:

@@ -9,8 +9,8 @@ import posixpath
 import sys
 import tarfile
 import time
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 from http import HTTPStatus
 from itertools import islice
@@ -33,6 +33,7 @@ from rosterd_ctl.remote.running import (
     container_in,
 )
 from rosterd_node.hosts import config
+from rosterd_node.registrar import swap
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"
@@ -48,6 +49,8 @@ class Host:
     address: str
     settings: str
     image: str
+    log_keepers: list[Callable[[str], None]] = field(default_factory=list)
+    """There is one while this run has the project's lock here."""
 
     def containers(self, project: str, service: str = "") -> list[Container]:
         labels = [f"{PROJECT}={project}", "com.docker.compose.oneoff=False"]
@@ -68,6 +71,14 @@ class Host:
         if len(new) != count:
             raise CtlError(f"Compose has created {len(new)} of {count} containers of {service} on {self.name}")
         return new
+
+    def remove(self, container: str) -> None:
+        """Stop and remove a container of the project. Its volumes stay, and under the lock the end of its log."""
+        swap.remove(self.engine.api, container, self.keep_log)
+
+    def keep_log(self, container: str) -> None:
+        for keep in self.log_keepers:
+            keep(container)
 
     def missing_among(self, paths: Collection[str]) -> set[str]:
         if not paths or self._has_all(paths):

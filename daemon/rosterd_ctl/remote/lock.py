@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import json
 import secrets
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -19,7 +20,7 @@ from rosterd_ctl.remote.conversation import Conversation
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import folder_of, lock_of
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
-from rosterd_node.registrar import guard
+from rosterd_node.registrar import guard, log_keeper
 from rosterd_node.registrar.snapshots import FOLDER, RESTORING, Copy
 from rosterd_node.registrar.swap import Swap
 
@@ -83,6 +84,10 @@ class Lock:
                 raise CopyFailed(f"{self.host.name} cannot copy the data for a snapshot: {error}")
             return [Copy(**fields) for fields in self._result["copies"]]
 
+    def keep_log(self, container: str) -> None:
+        with contextlib.suppress(CtlError):
+            self.tell(keep_log=container)
+
     def show_life(self, until: threading.Event) -> None:
         with contextlib.suppress(CtlError):  # the release's next message finds it lost, or it is closed
             while not until.wait(SIGN_OF_LIFE_S):
@@ -111,9 +116,30 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
             say(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
         try:
             threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
-            yield lock
+            with _log_keeper(lock, project) as keep_log:
+                host.log_keepers.append(keep_log)
+                yield lock
         finally:
+            host.log_keepers.clear()
             is_over.set()
+
+
+@contextlib.contextmanager
+def _log_keeper(lock: Lock, project: str) -> Iterator[Callable[[str], None]]:
+    """The guard of 0.5.0 keeps no logs, but its container has all that our keeper needs."""
+    if lock.keeps_ledger:
+        yield lock.keep_log
+        return
+
+    def keep_log(container: str) -> None:
+        with speaking:
+            keeper.send(f"{container}\n".encode())
+            keeper.receive()
+
+    speaking = threading.Lock()
+    command = ["python", "-c", inspect.getsource(log_keeper), f"{folder_of(project)}/{guard.HISTORY}"]
+    with contextlib.closing(lock.host.engine.converse(lock_of(project), command)) as keeper:
+        yield keep_log
 
 
 def _await_free(host: Host, name: str, project: str) -> None:

@@ -9,6 +9,7 @@ Each line of its input is a JSON object, which it answers with `ok`. An empty ob
     history   the new text of the project's history
     ledger    the new text of its ledger
     shipped   the digests of the shipped files to keep; others that no container has are deleted
+    keep_log  a stopped container that is about to be removed
     snapshot  an order for the copier; a line of JSON with the result comes before the `ok`
 
 While a snapshot is half restored, the guard answers nothing, starts nothing, and keeps the lock.
@@ -33,14 +34,15 @@ import docker
 
 from rosterd_node.hosts.config import write_durably
 from rosterd_node.registrar.copier import Copier, HalfRestored
+from rosterd_node.registrar.log_keeper import LogKeeper
 from rosterd_node.registrar.swap import Swap
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Iterator
 
 OK = "ok"
 KEEPS_LEDGER = "this guard keeps a ledger"
-"""Its first line. The guard of 0.5.0 ignores that key, and `snapshot` too."""
+"""Its first line. The guard of 0.5.0 ignores that key, and `snapshot` and `keep_log` too."""
 HISTORY = "history.json"
 LEDGER = "ledger.json"
 OPEN_SWAPS = Path("/swaps.json")
@@ -53,7 +55,8 @@ SILENCE_IN_SWAP_S = 12.0
 """The old version has to be back before the requests that wait for it give up."""
 
 
-def _serve(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterable[bytes], output: TextIO) -> None:
+def _messages(swaps_file: Path, source: Iterable[bytes], output: TextIO) -> Iterator[dict[str, Any]]:
+    """A message is answered when the next one is asked for."""
     lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 
     def read() -> None:
@@ -71,10 +74,7 @@ def _serve(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterab
             return
         if not line.endswith(b"\n"):
             return
-        message = json.loads(line)
-        _obey(api, folder, swaps_file, message)
-        if "snapshot" in message:
-            print(json.dumps(Copier(api, folder).obey(message["snapshot"])), file=output)
+        yield json.loads(line)
 
 
 def _obey(api: docker.APIClient, folder: Path, swaps_file: Path, message: dict[str, Any]) -> None:
@@ -101,10 +101,11 @@ def _open_swaps(swaps_file: Path) -> list[Swap]:
     return [Swap(each["old"], each["new"]) for each in json.loads(swaps_file.read_bytes())]
 
 
-def _revert(api: docker.APIClient, swap: Swap) -> None:
+def _revert(api: docker.APIClient, swap: Swap, keeper: LogKeeper) -> None:
     """The engine may still be busy with the dead run's last call. What never starts must not keep the lock."""
     for _ in range(ATTEMPTS):
         with contextlib.suppress(OSError):
+            swap.remove_new(api, keeper.keep)
             swap.revert(api)
             return
         time.sleep(1)
@@ -112,20 +113,26 @@ def _revert(api: docker.APIClient, swap: Swap) -> None:
 
 def keep_watch(api: docker.APIClient, folder: Path, swaps_file: Path, source: Iterable[bytes], output: TextIO) -> None:
     """Docker restarts the guard after an error or a reboot. It then only takes back what is open."""
-    copier = Copier(api, folder)
+    copier, keeper = Copier(api, folder), LogKeeper(api, folder / HISTORY)
     if not swaps_file.exists():
         try:
             write_durably(swaps_file, "[]")
             folder.chmod(0o700)
             copier.make_whole()  # somebody may have removed the guard that began a restore
-            _serve(api, folder, swaps_file, source, output)
+            for message in _messages(swaps_file, source, output):
+                _obey(api, folder, swaps_file, message)
+                if "keep_log" in message:
+                    keeper.keep(message["keep_log"])
+                if "snapshot" in message:
+                    print(json.dumps(copier.obey(message["snapshot"])), file=output)
         except OSError as error:
             cause = error.strerror or error
             print(f"cannot record the release ({cause}): check that host's disk", file=output, flush=True)
     copier.make_whole()
     with ThreadPoolExecutor() as pool:
         for swap in _open_swaps(swaps_file):
-            pool.submit(_revert, api, swap)
+            pool.submit(_revert, api, swap, keeper)
+    keeper.finish()
 
 
 def main() -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from docker.errors import NotFound
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from docker import APIClient
 
@@ -44,9 +44,9 @@ class Swap:
         for container in self.new:
             api.start(container)
 
-    def remove_new(self, api: APIClient) -> None:
+    def remove_new(self, api: APIClient, keep_log: Callable[[str], None] | None = None) -> None:
         for container in self.new:
-            remove(api, container)
+            remove(api, container, keep_log)
 
     def revert(self, api: APIClient) -> None:
         """Leave the old containers running, however far the swap or an earlier revert has got."""
@@ -64,8 +64,10 @@ def stop(api: APIClient, container: str) -> None:
     api.stop(container, timeout=api.inspect_container(container)["Config"].get("StopTimeout", DEFAULT_STOP_S))
 
 
-def remove(api: APIClient, container: str) -> None:
+def remove(api: APIClient, container: str, keep_log: Callable[[str], None] | None = None) -> None:
     """Stop and remove a container. Its volumes stay."""
     with contextlib.suppress(NotFound):
         stop(api, container)
+        if keep_log:
+            keep_log(container)
         api.remove_container(container, force=True)

@@ -93,6 +93,8 @@ class Container:
 class Docker:
     """`broken` has the commands that crash in every version. `on_start` is called with each container that starts."""
 
+    base_url, api_version = "http+docker://localhost", "1.41"
+
     def __init__(self, name, root, scheduler):
         self.name, self.root, self._scheduler = name, root, scheduler
         self.broken, self.on_start = set(), lambda _container: None
@@ -253,6 +255,12 @@ class Docker:
         container = self._find(reference)
         stamp = f"{_stamp(container.started_at)} " if timestamps else ""
         return f"{stamp}this is {container.version}\n".encode()
+
+    def get(self, url, **_options):
+        """Only for a log, which comes in frames."""
+        line, response = self.logs(url.split("/")[-2], timestamps=True), Response()
+        response.status_code, response.raw = 200, io.BytesIO(b"\1\0\0\0" + len(line).to_bytes(4) + line)
+        return response
 
     def read(self, window, path):
         file = self.path_of(path)
