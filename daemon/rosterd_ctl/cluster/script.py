@@ -11,6 +11,7 @@ from rosterd_ctl.cluster import own_images, settings
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.pasted import on_option
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
 
@@ -26,7 +27,7 @@ def require(engine: Engine, *arguments: str, text: str = "") -> str:
         with cast("IO[str]", script.stdin) as stdin:
             stdin.write(text)
         for line in script.stderr or ():
-            say(line.rstrip().removeprefix("rosterd-host: "))
+            say(line.rstrip().removeprefix("rosterd-host: ").removeprefix("rosterctl: "))
         output = "".join(script.stdout or ())
     if script.returncode:
         raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")
@@ -47,5 +48,6 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
 def _environ(engine: Engine) -> dict[str, str]:
     of_this_machine = ("ROSTERD_BALANCER_IMAGE", "ROSTERD_REGISTRAR_IMAGE", "DOCKER_DEFAULT_PLATFORM")
     return {name: value for name, value in engine.environ.items() if name not in of_this_machine} | {
-        "ROSTERD_REMOTE": "1"
+        "ROSTERD_REMOTE": "1",
+        "ROSTERCTL_ON": on_option(engine.url),
     }

@@ -63,3 +63,9 @@ def test_proxies_of_the_client_reach_only_its_own_host(run, engine, remote, is_o
     _, calls = run("up", DOCKER_HOST=engine, ROSTERD_REMOTE=remote)
     for name in (*PROXY_VARIABLES, *map(str.lower, PROXY_VARIABLES)):
         assert (f"--env {name}= " not in calls) == is_own
+
+
+@pytest.mark.parametrize(("variables", "program"), [({}, "rosterd-host"), ({"ROSTERCTL_ON": ""}, "rosterctl")])
+def test_advice_names_the_program_that_the_user_has_run(run, variables, program):
+    done, _ = run("init", **variables)
+    assert f"`{program} join " in done.stderr

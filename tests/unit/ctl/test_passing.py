@@ -2,15 +2,16 @@
 
 import json
 import os
+import subprocess
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.passing import calls, recordings, status, verdict
+from rosterd_ctl.passing import calls, recordings, verdict
 from rosterd_ctl.passing.verdict import Findings
-from rosterd_ctl.project.checkout import Targets
 
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 DRIFT = Findings("shop", problems=["worker is not running"])
@@ -33,10 +34,11 @@ def test_check_has_one_verdict_which_is_that_of_its_exit_code(found, exit_codes)
         assert all(text in line for text in ("two lines", *found.problems, *found.unreachable))
 
 
-def test_check_has_a_verdict_without_any_host(tmp_path, capsys):
-    assert status.show(lambda: Targets("shop", [f"unix://{tmp_path}/none"]), ["--check"]) == 2
-    (line,) = capsys.readouterr().out.splitlines()
-    assert line.startswith("CRITICAL: ")
+def test_check_has_a_verdict_without_any_host(tmp_path):
+    command = [sys.executable, "-m", "rosterd_ctl", "status", "--check", "--on", f"unix://{tmp_path}/none"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    (line,) = done.stdout.splitlines()
+    assert (done.returncode, line.partition(":")[0]) == (2, "CRITICAL")
 
 
 @pytest.mark.parametrize(("found", "is_well"), [(Findings("shop"), True), (DRIFT, False)])
