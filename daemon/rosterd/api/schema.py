@@ -695,6 +695,8 @@ class Routing(TypedDict):
     """Host names that choose the service; empty for a TCP service, which has an address of its own."""
     paths: list[str]
     """Path prefixes that choose the service, on each of `hosts` or else on any host; empty for all paths."""
+    urls: list[str]
+    """At most 20 URLs that reach the service, with HTTPS once it has a certificate; `*` stands for any host."""
     strip_path: bool
     """True if the matching prefix is removed from each request."""
     canary_of: str | None

@@ -24,6 +24,7 @@ from rosterd.api.exclusions import (
 )
 from rosterd.api.overview import ALL, EVERYTHING, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
+from rosterd.api.urls import urls_of
 from rosterd.api.wording import UNKNOWN_STATE
 from rosterd.certificates.changes import CertificateFile, CopyChange
 from rosterd.model import (
@@ -308,6 +309,7 @@ def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> s
         "bind": service.bind or report.http_bind,
         "hosts": list(service.hosts),
         "paths": list(service.paths),
+        "urls": urls_of(report, service, is_default=is_default),
         "strip_path": service.strip_path,
         "canary_of": service.canary_of,
         "canary_percent": service.canary_percent,

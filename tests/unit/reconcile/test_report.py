@@ -101,6 +101,7 @@ class TestStatus:
                         "bind": ":80",
                         "hosts": [],
                         "paths": [],
+                        "urls": ["http://*/"],
                         "strip_path": False,
                         "canary_of": None,
                         "canary_percent": None,
