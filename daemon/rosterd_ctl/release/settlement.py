@@ -47,6 +47,7 @@ class Ending:
     outcome: Outcome
     has_passed: bool = False
     problems: Sequence[str] = ()
+    look: Look | None = None
 
 
 class Settlement:
@@ -249,7 +250,7 @@ class Settlement:
             ledger = self._journal.ledger
             self._journal.ledger = replace(ledger, attempt=replace(ledger.attempt, failures=tuple(failures)))
         self._journal.amend(ended)  # at last, so that a run which dies has not ended its release
-        return Ending(outcome, self._has_passed, problems)
+        return Ending(outcome, self._has_passed, problems, look)
 
     def _described(self, fault: Fault) -> str:
         if fault.service in self._errors:

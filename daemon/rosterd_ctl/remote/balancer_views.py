@@ -98,6 +98,7 @@ def _server(balancer: str, view: View, member: Document) -> Server:
         is_drained=is_drained,
         problem=problem,
         is_retired=RETIRED in tags,
+        urls=tuple(url for service, _ in rows for url in (service["routing"] or {}).get("urls", ())),
     )
 
 
@@ -148,4 +149,5 @@ def _united(first: Server, second: Server) -> Server:
         is_drained=first.is_drained or second.is_drained,
         problem=first.problem or second.problem,
         is_retired=first.is_retired or second.is_retired,
+        urls=first.urls or second.urls,
     )

@@ -29,6 +29,8 @@ class Server:
     """Why a balancer does not serve it."""
     is_retired: bool = False
     """It never gets a request again, so no release can use it. It may have been removed since."""
+    urls: tuple[str, ...] = ()
+    """Where clients reach its sites. A balancer of 0.5.0 does not tell."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,10 @@ class Serving:
     balancers: frozenset[str] = frozenset()
     silent: Mapping[str, str] = field(default_factory=dict)
     alive_hosts: frozenset[str] = frozenset()
+
+    def urls_of(self, service: str) -> list[str]:
+        servers = (server for server in self.servers if server.service == service)
+        return list(dict.fromkeys(url for server in servers for url in server.urls))
 
     def server(self, container_id: str) -> Server | None:
         return next((server for server in self.servers if server.id == container_id[:SHORT_ID]), None)

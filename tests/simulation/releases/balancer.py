@@ -129,6 +129,8 @@ class Balancer:
             rows[member.site].append(row)
         usual = {"source": "declared", "maintenance": False, "missing_auth_server": None, "checks_ignored": False}
         services = [usual | {"name": site, "servers": servers} for site, servers in rows.items()]
+        for service in services:
+            service["routing"] = {"urls": [f"http://{service['name'].partition('/')[2]}.example.org/"]}
         return {"haproxy": {"reachable": True}, "services": services, "declaration_errors": [], "barred": []}
 
     def members(self):

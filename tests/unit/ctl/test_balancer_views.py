@@ -61,6 +61,12 @@ CASES = {
 }
 
 
+@pytest.mark.parametrize(("service", "urls"), [({}, ["http://*/"]), ({"routing": {"bind": ":80"}}, [])])
+def test_addresses_come_from_the_balancers_that_tell_them(service, urls):
+    views = dict.fromkeys(("web1", "web2"), view(service=service))
+    assert serving_in(views, {}, "shop", ()).urls_of("app") == urls
+
+
 @pytest.mark.parametrize(("seen", "expected"), CASES.values(), ids=CASES)
 def test_state_of_a_container(seen, expected):
     (server,) = serving_in({"web1": seen}, {}, "shop", ()).servers
