@@ -38,12 +38,14 @@ def show_history(targets: Targets, *, as_json: bool) -> None:
 
 
 def _fields_of(release: Release, on_hosts: Collection[str]) -> dict[str, object]:
-    public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to")
+    public = ("number", "time", "person", "commit", "images", "outcome", "rollback_to", "is_restart")
     return {key: getattr(release, key) for key in public} | {"lost_images": _lost_images(release, on_hosts)}
 
 
 def _row_of(release: Release, on_hosts: Collection[str]) -> tuple[str, ...]:
     outcome = str(release.outcome)
+    if release.is_restart:
+        outcome += " (restart)"
     if release.rollback_to:
         outcome += f" (back to {release.rollback_to})"
     lost = _lost_images(release, on_hosts)

@@ -14,11 +14,13 @@ from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.release.history import Outcome
 from rosterd_ctl.release.plan import Action, Request, plan_of
+from rosterd_ctl.release.restart import RestartPlanner, restart_request
 from rosterd_ctl.release.stored import history_in, text_of
 from rosterd_ctl.release.survey import survey
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import member_at
+from rosterd_ctl.remote.running import DETAILS, DIGEST
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, frozen_engine
 from tests.compat.releases import PRESENT, SIXTH
 
@@ -125,12 +127,22 @@ def test_rollback_restores_the_image_and_the_files_and_leaves_the_data(states, h
     }
 
 
+def test_restart_creates_the_same_containers(states, history):
+    plan = RestartPlanner(restart_request((), states, history, with_dependents=True), states, history).plan()
+    assert steps_of(plan) == [("web", Action.SWITCH, {"web1": 1, "web2": 1}), ("worker", Action.REPLACE, {"web1": 1})]
+    assert not plan.questions
+    for state in states:
+        for container in (*state.running("web"), *state.running("worker")):
+            labels = plan.wanted.document(state, 5)["services"][container.service]["labels"]
+            assert (labels[DIGEST], labels.get(DETAILS)) == (container.labels[DIGEST], None)
+
+
 def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installed, checkout, engines, states, history):
     """It drops the fields that it does not know, so new facts belong into another file."""
     plan = plan_of(request_of(checkout, engines), states, history)
     written = {}
     for outcome in Outcome:
-        release = replace(history.releases[-1], number=5, outcome=outcome, project=plan.result)
+        release = replace(history.releases[-1], number=5, outcome=outcome, project=plan.result, is_restart=True)
         file = tmp_path / outcome
         written[file] = text_of(history.begun(release, plan.wanted.placement.layout))
         file.write_text(written[file], encoding="utf-8")

@@ -19,6 +19,7 @@ COMMANDS: Final = (
     hosts.setup,
     releases.deploy,
     releases.rollback,
+    releases.restart,
     releases.history,
     logs.logs,
     releases.snapshots,

@@ -26,14 +26,21 @@ def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Seq
         raise click.BadParameter(str(error)) from None
 
 
+_paths = functools.partial(click.option, metavar="PATH", multiple=True, callback=_checked_paths)
+
+
+def _of_other_version(command: Command) -> Command:
+    closes = _paths("--closes", "closed", help="The new version refuses this path on purpose")
+    new_data = click.option("--new-data", is_flag=True, help="Create volumes and folders that are gone anew, and empty")
+    return closes(new_data(command))
+
+
 def _of_release(command: Command) -> Command:
-    paths = functools.partial(click.option, metavar="PATH", multiple=True, callback=_checked_paths)
     seconds = functools.partial(click.option, metavar="SECONDS")
     options = [
         click.option("--dry-run", is_flag=True, help="Print the plan, and change nothing on the hosts"),
         yes_option,
-        paths("--try", "paths", help="Rehearse this page too, before the switch"),
-        paths("--closes", "closed", help="The new version refuses this path on purpose"),
+        _paths("--try", "paths", help="Rehearse this page too, before the switch"),
         seconds(
             "--wait",
             "given_wait_s",
@@ -41,7 +48,6 @@ def _of_release(command: Command) -> Command:
             help="Time for a start [default: 60, or the HEALTHCHECK's]",
         ),
         seconds("--watch", "watch_s", type=click.IntRange(0), help="Limit of the watch; 0 skips the verdict"),
-        click.option("--new-data", is_flag=True, help="Create volumes and folders that are gone anew, and empty"),
         click.option("--no-fallback", is_flag=True, help="Do not repeat a failed read on the old version"),
         click.option("--skip-balancer", "skipped", metavar="NAME", multiple=True, help="Go on without this balancer"),
     ]
@@ -53,6 +59,7 @@ def _of_release(command: Command) -> Command:
 @click.command(params=project_options("-f", "--file"))
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_of_release
+@_of_other_version
 @click.option("--skip-init", is_flag=True, help="Run no migration")
 @click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
 def deploy(
@@ -80,6 +87,7 @@ def deploy(
 @click.command(params=project_options("-f", "--file"))
 @click.argument("number", metavar="[RELEASE]", type=click.IntRange(1), required=False)
 @_of_release
+@_of_other_version
 def rollback(
     *,
     number: int | None,
@@ -94,6 +102,19 @@ def rollback(
     """
     options = Options(Judging(**judging, is_rollback=True), dry_run, yes, allows_new_data=new_data)
     release.rollback(Checkout(chosen_project()), number, options)
+
+
+@click.command(params=project_options("-f", "--file"))
+@click.argument("services", metavar="[SERVICE]...", nargs=-1)
+@_of_release
+@click.option("--no-deps", is_flag=True, help="Do not restart the services whose depends_on has `restart: true`")
+def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool, **judging: Any) -> None:  # noqa: ANN401
+    """Restart the sites and workers, as the kept release has them.
+
+    They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
+    it is named, and keeps its container. No migration runs.
+    """
+    release.restart(chosen_project(), services, Options(Judging(**judging), dry_run, yes), with_dependents=not no_deps)
 
 
 @click.command(params=project_options("-f", "--file"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from rosterd_ctl.project.model import EXTENSION, Document, Kind, Mount, Project, Service, Storage
@@ -18,6 +18,8 @@ from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, C
 class Definitions:
     project: Project
     placement: Placement
+    undetailed: Collection[str] = ()
+    """The services whose new containers stay like those of 0.5.0, which any details match."""
 
     def mounts(self, service: Service, host: HostState) -> list[Mount]:
         return mounts_on(self.project.name, service, host, self.placement.layout)
@@ -109,7 +111,8 @@ class Definitions:
         marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
         names = self.further_names(service, host)
         marks[PEERS] = json.dumps(names)
-        marks[DETAILS] = _hash_of(service.details)
+        if service.name not in self.undetailed:
+            marks[DETAILS] = _hash_of(service.details)
         definition["labels"] = definition.get("labels", {}) | marks
         definition["image"] = service.image.tag_in(self.project.name)
         definition["pull_policy"] = "never"

@@ -15,7 +15,7 @@ from rosterd_ctl.project.model import Project, Service
 from rosterd_ctl.remote.running import Container, HostState
 
 RESTORABLE: Final = 5
-"""So many kept releases have their definitions, images and files."""
+"""So many kept releases have their definitions, images and files. Restarts do not count."""
 
 
 class Outcome(StrEnum):
@@ -51,6 +51,8 @@ class Release:
     """Where each service was started."""
     completed: tuple[str, ...] = ()
     """The services that did their work and ended, with exit code 0. They are not missed afterwards."""
+    is_restart: bool = False
+    """It has the definitions of the release that stood before it."""
 
     @property
     def services(self) -> Mapping[str, Service]:
@@ -119,9 +121,10 @@ class History:
 
     @property
     def _last_effective(self) -> Release | None:
-        """The last release that has left a change behind."""
+        """The last release that has left a change behind. A restart has no effect on where a rollback leads."""
         effective = (Outcome.KEPT, Outcome.PARTIAL)
-        return next((release for release in reversed(self.releases) if release.outcome in effective), None)
+        changes = (release for release in reversed(self.releases) if not release.is_restart)
+        return next((release for release in changes if release.outcome in effective), None)
 
     def last_start_of(self, service: str) -> Release | None:
         return next((release for release in reversed(self.standing) if service in release.hosts), None)
@@ -151,8 +154,9 @@ class History:
     def with_last(self, last: Release) -> History:
         """Replace the last release, and forget the definitions that nothing can return to."""
         changed = replace(self, releases=(*self.releases[:-1], last))
-        kept = [release for release in changed.standing if release.outcome is Outcome.KEPT]
-        needed = [*kept[-RESTORABLE:], *changed.standing[-RESTORABLE:], changed.unfinished]
+        versions = [release for release in changed.standing if not release.is_restart]
+        kept = [release for release in versions if release.outcome is Outcome.KEPT]
+        needed = [*kept[-RESTORABLE:], *versions[-RESTORABLE:], *changed.standing[-1:], changed.unfinished]
         # Only its definitions say that a partial release has passed, which matters while its containers run.
         needed += (release for release in map(changed.last_start_of, changed.services) if release not in kept)
         releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)

@@ -25,9 +25,14 @@ from rosterd_ctl.remote.serving import Serving
 class Action(Enum):
     START = "start"
     RESUME = "start its stopped container"
+    RESTART = "restart its container"
     MIGRATE = "run once"
     SWITCH = "switch"
     REPLACE = "stop, and replace"
+
+    @property
+    def keeps_container(self) -> bool:
+        return self in (Action.RESUME, Action.RESTART)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +73,7 @@ class Request:
     """What plain Compose would label each service's containers with."""
     doubts: Sequence[str] = ()
     """About the checkout. They stop no script."""
+    is_restart: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,12 +132,12 @@ def _with_apps(steps: Sequence[Step]) -> list[Step]:
 
 
 def _created_by(steps: Sequence[Step]) -> list[Service]:
-    return [step.service for step in steps if step.action is not Action.RESUME]
+    return [step.service for step in steps if not step.action.keeps_container]
 
 
 def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
     """Raises Refused, with all obstacles."""
-    return _Planner(request, hosts, history).plan()
+    return Planner(request, hosts, history).plan()
 
 
 def _to_deploy(project: Project, history: History) -> Project:
@@ -164,18 +170,20 @@ def _as_known_now(earlier: Service, current: Service | None) -> Service:
     return earlier
 
 
-class _Planner:
+class Planner:
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
         self._request, self._hosts, self._history = request, hosts, history
         self._released = history.current or Project(request.project.name, {})
-        if request.is_rollback:
-            self._project = _to_roll_back(request.project, history)
-        else:
-            self._project = _to_deploy(request.project, history)
-        self._project = continued(self._project, hosts, history)
+        self._wanted = self._definitions()
+        self._project = self._wanted.project
         self._services = self._project.services
-        self._wanted = Definitions(self._project, place(self._project, request.urls, hosts, history.layout))
         self._placed = self._wanted.placement.hosts
+
+    def _definitions(self) -> Definitions:
+        request, hosts, history = self._request, self._hosts, self._history
+        prepared = _to_roll_back if request.is_rollback else _to_deploy
+        project = continued(prepared(request.project, history), hosts, history)
+        return Definitions(project, place(project, request.urls, hosts, history.layout))
 
     def plan(self) -> Plan:
         steps, removed = self._steps(), self._removed()
@@ -368,7 +376,7 @@ class _Planner:
     def _dangers_to_data(self, step: Step) -> Iterator[str]:
         service = step.service
         for host in self._placed[service.name]:
-            if step.action is Action.RESUME:
+            if step.action.keeps_container:
                 for container in host.of(service.name):
                     yield from checks.missing_data(container.mounts.values(), host)
                 continue
@@ -421,7 +429,7 @@ class _Planner:
             return "unchanged"
         return f"differs, and stays as it is: `rosterctl deploy {service.name}` applies the change"
 
-    def _notes(self, created: Sequence[Service]) -> Iterator[str]:
+    def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         yield from drift(self._hosts, self._history)
         for name, guess in units.guesses(self._project):
             if not self._is_current(self._services[name]):

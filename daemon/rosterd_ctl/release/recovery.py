@@ -42,7 +42,8 @@ def _end_release(run: Run, journal: Journal, supplies: Supplies) -> Ending:
     if is_rollback and any(_running_releases(run, name) == {release.number} for name in sites):
         journal.amend(replace(release, outcome=Outcome.FINISHING))
     for name in sites:
-        if release.services[name].takes_snapshot and journal.release.outcome is not Outcome.FINISHING:
+        has_snapshot = release.services[name].takes_snapshot and not release.is_restart
+        if has_snapshot and journal.release.outcome is not Outcome.FINISHING:
             say(f"{name}: a recovery takes no data back: if the old version needs that, see `rosterctl snapshots`")
     return Settlement(run, journal, supplies).settle()
 

@@ -1,4 +1,4 @@
-"""One run of a deploy or a rollback: survey, recover, plan, ask, lock and send, roll out, report."""
+"""One run of a deploy, a rollback or a restart: survey, recover, plan, ask, lock and send, roll out, report."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from rosterd_ctl.release.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.release.migration import running_migrations
 from rosterd_ctl.release.plan import Action, Plan, Request, plan_of
 from rosterd_ctl.release.recovery import recover
+from rosterd_ctl.release.restart import RestartPlanner, restart_request
 from rosterd_ctl.release.rollout import Rollout
 from rosterd_ctl.release.settlement import GRACE_S, POLL_S, Ending
 from rosterd_ctl.release.snapshot import require_room
@@ -33,6 +34,7 @@ from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.engine import FAILURES, Engine
 from rosterd_ctl.remote.hosts import Host, balancer_among
 from rosterd_ctl.remote.lock import Lock, locked
+from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.remote.serving import Serving
 
 FRESH_S: Final = 10.0
@@ -55,6 +57,7 @@ class Releaser:
         self, targets: Targets, person: str, options: Options, reach: Reach, local: Callable[[], Engine]
     ) -> None:
         self._targets, self._project, self._options, self._reach = targets, targets.project, options, reach
+        self._began_at = time.monotonic()
         self.hosts = reach(targets.urls)
         self._run = Run(self._project, person, self.hosts, balancer_among(self.hosts), options.judging)
         self.supplies = Supplies(self._project, self.hosts, local)
@@ -80,6 +83,8 @@ class Releaser:
 
     def roll_back(self, number: int | None) -> None:
         ended = self.open()
+        if ended and ended.is_restart:  # ending it has taken no version back
+            ended = None
         if ended and ended.rollback_to and number in (None, ended.rollback_to):
             number = self.seen.history.target_of(ended.number, ended.rollback_to)
         elif number is None and ended and ended.outcome is Outcome.UNDONE:
@@ -102,6 +107,12 @@ class Releaser:
         has_leftovers = any((replica.release, replica.service) in failed for replica in running_replicas(states))
         return has_just_ended or has_leftovers or any(drift(states, history))
 
+    def restart(self, named: Sequence[str], *, with_dependents: bool = True) -> None:
+        self.open()
+        states, history = self.seen.states, self.seen.history
+        request = restart_request(named, states, history, with_dependents=with_dependents)
+        self._carry_out(RestartPlanner(request, states, history).plan(), request, states, history.standing[-1].commit)
+
     def release(self, request: Request, commit: str, rollback_to: int | None = None) -> None:
         """Raises CtlError unless the requested project runs in the end."""
         options = self._options
@@ -109,7 +120,12 @@ class Releaser:
         states = self.seen.states
         if options.allows_new_data:
             states = [state.without_missing() for state in states]
-        plan = plan_of(request, states, self.seen.history)
+        self._carry_out(plan_of(request, states, self.seen.history), request, states, commit, rollback_to)
+
+    def _carry_out(
+        self, plan: Plan, request: Request, states: Sequence[HostState], commit: str, rollback_to: int | None = None
+    ) -> None:
+        options = self._options
         before = self._look()
         self._show(plan, before.serving)
         if plan.is_empty:
@@ -122,16 +138,17 @@ class Releaser:
         migrations = [step.service.name for step in plan.steps if step.action is Action.MIGRATE]
         for migration in running_migrations(self.hosts, self._project, migrations):
             migration.await_end()  # without the lock, which a rollback may need meanwhile
-        release = self._record_of(plan, commit, rollback_to)
+        release = replace(self._record_of(plan, commit, rollback_to), is_restart=request.is_restart)
         with self._prepared_for(plan) as locks:
             journal = Journal(self.seen.history, self._remove_retired(), locks)
             self.supplies.send_files(plan.wanted, plan.created)
-            require_room(plan, locks)
+            if not request.is_restart:
+                require_room(plan, locks)
             journal.ledger = self._with_attempt(journal.ledger, plan, request, Look(self.seen.states, before.serving))
             journal.begin(release, plan.wanted.placement.layout)
             documents = {state.name: plan.wanted.document(state, release.number) for state in states}
             ending = Rollout(self._run, journal, self.supplies, documents).carry_out(plan)
-        _report(release, plan, ending)
+        _report(release, plan, ending, time.monotonic() - self._began_at)
 
     # --- the hosts -------------------------------------------------------------------------------------------------
 
@@ -312,12 +329,18 @@ class Releaser:
         )
 
 
-def _report(release: Release, plan: Plan, ending: Ending) -> None:
+def _report(release: Release, plan: Plan, ending: Ending, duration_s: float) -> None:
     title = f"release {release.number} of {plan.result.name}"
+    if release.is_restart:
+        title += " (a restart)"
     if ending.outcome is Outcome.KEPT:
         for problem in ending.problems:
             say(f"warning: {problem}")
-        say(f"done: {title}" + (f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""))
+        for site in plan.result.of_kind(Kind.SITE):
+            if ending.look and (urls := ending.look.serving.urls_of(site.name)):
+                say(f"{site.name}: {' '.join(urls)}")
+        without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
+        say(f"done: {title}{without} in {duration_s:.0f} s")
         return
     summary = _summary(title, ending)
     if not ending.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):

@@ -51,7 +51,7 @@ class Replacement:
             return self._is_swapped
         return self.started_at is not None and any(container.id in swap.new for swap in self.swaps.values())
 
-    def create(self, documents: Mapping[str, Document]) -> None:
+    def create(self, documents: Mapping[str, Document], /) -> None:
         """Create the new containers, without starting them."""
 
         def create_on(lock: Lock) -> Swap:
@@ -167,10 +167,7 @@ class Replacement:
         return True
 
     def new(self) -> list[tuple[Host, Container]]:
-        found: list[tuple[Host, Container]] = []
-        for lock, swap in self.swaps.items():
-            found += ((lock.host, container_in(lock.host.engine.api.inspect_container(each))) for each in swap.new)
-        return found
+        return [_inspected(lock.host, container) for lock, swap in self.swaps.items() for container in swap.new]
 
     def show_log(self, host: Host, container: Container) -> None:
         say(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}")
@@ -179,3 +176,22 @@ class Replacement:
         self.has_failed = True
         self.show_log(host, container)
         return CtlError(f"{self.name} {what}")
+
+
+class InPlace(Replacement):
+    """Restarts containers. To a guard they are old ones without successors, so it never removes them."""
+
+    def create(self, _documents: Mapping[str, Document], /) -> None:
+        self.adopt_stopped()
+        self.swaps = {lock: Swap.of(lock.host.engine.api, swap.new, ()) for lock, swap in self.swaps.items()}
+
+    def start(self) -> None:
+        self.started_at = time.monotonic()
+        in_parallel(self._start_old, self._locks)
+
+    def new(self) -> list[tuple[Host, Container]]:
+        return [_inspected(lock.host, container) for lock, swap in self.swaps.items() for container in swap.old]
+
+
+def _inspected(host: Host, container: str) -> tuple[Host, Container]:
+    return host, container_in(host.engine.api.inspect_container(container))

@@ -22,7 +22,7 @@ from rosterd_ctl.release.ledger import Replica
 from rosterd_ctl.release.migration import Migration
 from rosterd_ctl.release.plan import Action, Plan, Step
 from rosterd_ctl.release.proxies import proxies_following
-from rosterd_ctl.release.replacement import Replacement
+from rosterd_ctl.release.replacement import InPlace, Replacement
 from rosterd_ctl.release.settlement import Ending, Settlement
 from rosterd_ctl.release.snapshot import Snapshot
 from rosterd_ctl.release.supplies import Supplies
@@ -97,6 +97,8 @@ class Rollout:
     def _replacement_for(self, step: Step) -> Replacement:
         if step.service.kind is Kind.SITE:
             return Unit(self._run, step, self._journal.locks, self._units)
+        if step.action is Action.RESTART:
+            return InPlace(self._run.project, step, self._journal.locks)
         return Replacement(self._run.project, step, self._journal.locks)
 
     def _take(self, step: Step) -> None:
@@ -160,7 +162,8 @@ class Rollout:
 
     def _switch(self, site: Replacement) -> None:
         """Return once the new version serves. Its watch goes on beside that of the next site."""
-        if site.step.service.takes_snapshot:
+        # Nightly restarts would push out the snapshot from before the last migration.
+        if site.step.service.takes_snapshot and not self._journal.release.is_restart:
             site.snapshot = Snapshot(site.name, self._journal, self._run.judging.skipped)
         self._create(site)
         switch = Switch(self._run, site.name, site)

@@ -17,6 +17,8 @@ from rosterd_ctl.project.model import Image, Kind, Mount, Project, Service, Stor
 from rosterd_ctl.release.history import History, Layout, Outcome, Release
 
 VERSION: Final = 1
+_RESTART: Final = 0
+"""In `rollback_to`, it marks a restart. 0.5.0 keeps that value, and takes it for no rollback."""
 
 T = TypeVar("T")
 
@@ -137,7 +139,7 @@ class _Release:
             commit=release.commit,
             images=release.images,
             outcome=release.outcome.value,
-            rollback_to=release.rollback_to,
+            rollback_to=_RESTART if release.is_restart else release.rollback_to,
             project=_Project.of(release.project) if release.project else None,
             replaced=release.replaced,
             removed=release.removed,
@@ -153,7 +155,8 @@ class _Release:
             commit=self.commit,
             images=self.images,
             outcome=Outcome(self.outcome),
-            rollback_to=self.rollback_to,
+            rollback_to=self.rollback_to or None,
+            is_restart=self.rollback_to == _RESTART,
             project=self.project.read() if self.project else None,
             replaced=self.replaced,
             removed=self.removed,

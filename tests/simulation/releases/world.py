@@ -140,6 +140,10 @@ class World:
         options = Options(Judging(given_wait_s=20, watch_s=3, is_rollback=True), yes=True, **options)
         return self._run(lambda releaser: releaser.roll_back(number), options, accidents)
 
+    def restart(self, *named, accidents=(), with_dependents=True):
+        options = Options(Judging(given_wait_s=20, watch_s=3), yes=True)
+        return self._run(lambda releaser: releaser.restart(named, with_dependents=with_dependents), options, accidents)
+
     def wait(self, seconds):
         self.scheduler.run_until(lambda: False, seconds)
 

@@ -92,6 +92,13 @@ def test_a_proxy_starts_once_its_app_listens_in_a_release_and_a_rollback(world):
     assert not world.early_starts
 
 
+@pytest.mark.parametrize(("named", "keeps_app"), [("app", False), ("nginx", True)])
+def test_a_proxy_finds_its_app_after_a_restart_of_either(world, named, keeps_app):
+    before = world.docker.running("app")
+    assert (world.restart(named).exit_code, world.behind_nginx(), world.early_starts) == (0, "app1", 0)
+    assert (world.docker.running("app") == before) is keeps_app
+
+
 @pytest.mark.parametrize("fault", [{"app": Behaviour.CRASHES}, {"nginx": Behaviour.FAILS_REQUESTS}], ids=min)
 def test_a_bad_unit_is_undone_with_the_log_of_its_app(world, fault):
     world.build(**fault)

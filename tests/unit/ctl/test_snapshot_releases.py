@@ -89,6 +89,12 @@ def test_a_release_that_fails_unvisited_is_undone_with_its_data(world):
     assert_old_runs_on(world, "app1")
 
 
+def test_a_restart_pushes_no_snapshot_out(world):
+    folder = world.web1.docker.path_of(SNAPSHOTS)
+    before = sorted(folder.iterdir())
+    assert (world.restart().exit_code, sorted(folder.iterdir())) == (0, before)
+
+
 def test_the_data_stays_unless_the_balancer_vouches(world):
     world.balancer.vouches = False
     assert "restore-snapshot 2" in world.deploy().output
