@@ -10,10 +10,28 @@ from rosterd_ctl.remote.running import Container, HostState
 
 
 def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    if is_down(hosts, history):
+        return
+    differences = list(_differences(hosts, history))
+    yield from differences
+    if differences and _was_taken_down(hosts, history):
+        yield "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` starts it again"
+
+
+def is_down(hosts: Sequence[HostState], history: History) -> bool:
+    return _was_taken_down(hosts, history) and not any(host.containers for host in hosts)
+
+
+def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
+    last = max((release.number for release in history.releases if release.stands or release.outcome.is_open), default=0)
+    return any(host.down_after is not None and host.down_after >= last for host in hosts)
+
+
+def _differences(hosts: Sequence[HostState], history: History) -> Iterator[str]:
     for host in hosts:
         yield from _misplaced_data(host)
     if release := history.unfinished:
-        yield f"release {release.number} by {release.person} is unfinished: if its run has died, deploy again"
+        yield f"release {release.number} by {release.person} is unfinished: if its run has died, run `rosterctl deploy`"
     elif history.current:
         for name, service in history.current.services.items():
             if service.kind is not Kind.MIGRATION:
@@ -31,16 +49,16 @@ def _misplaced_data(host: HostState) -> Iterator[str]:
         for target, recorded in host.misplaced(container).items():
             yield (
                 f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
-                f"{recorded}: run `docker rm --force {container.name}` there, and then `rosterctl deploy`"
+                f"{recorded}: run `rosterctl down`, which keeps both, and then `rosterctl deploy`"
             )
 
 
 def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
     if not serving:
-        yield f"{service} is not running"
+        yield f"{service} is not running: `rosterctl deploy` starts it"
     elif lacking := sorted(set(history.hosts_of(service)) - serving):
-        yield f"{service} is not running on {', '.join(lacking)}"
+        yield f"{service} is not running on {', '.join(lacking)}: `rosterctl deploy` starts it"
 
 
 def _of_running(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
@@ -53,4 +71,4 @@ def _of_running(service: str, hosts: Sequence[HostState], history: History) -> I
             elif container.health == "unhealthy":
                 yield f"{where} is unhealthy: see `rosterctl logs {service}`"
             if last_start and container.release != last_start.number:
-                yield f"{where} is not of release {history.standing[-1].number}: a deploy replaces it"
+                yield f"{where} is not of release {history.standing[-1].number}: `rosterctl deploy` replaces it"

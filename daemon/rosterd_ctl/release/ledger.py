@@ -58,6 +58,13 @@ class Data:
     image: str = ""
     image_date: str = ""
 
+    @classmethod
+    def of(cls, container: Container, host: HostState) -> Data:
+        mounts = (mount for mount in container.mounts.values() if mount.holds_data)
+        sources = {mount.target: mount.source for mount in mounts if mount.source not in host.untouched}
+        image = host.fingerprints.get(container.image_id, "")
+        return cls(sources, image, host.image_dates.get(image, ""))
+
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
@@ -71,6 +78,15 @@ class Ledger:
     """These have lost a verdict, and could not be removed."""
     data: dict[str, dict[str, Data]] = field(default_factory=dict)
     """By host and service."""
+    down_after: int | None = None
+    """The last release before the latest `rosterctl down`."""
+    anonymous_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Those of the containers that `down` has removed, by host."""
+
+    @property
+    def last_release(self) -> int:
+        """A later one was made by 0.5.0, and may have moved data."""
+        return max(self.attempt.release, self.down_after or 0)
 
     def with_hosts(self, hosts: Sequence[HostState]) -> Ledger:
         """Record what these hosts have. What is known of the others stays."""
@@ -101,21 +117,16 @@ def _with_data_in_use(recorded: dict[str, Data], host: HostState) -> dict[str, D
         # Plain Compose may have started it on another folder, which must not become the right one.
         is_foreign = container.release is None and container.service in recorded
         if container.is_running and not is_foreign:
-            mounts = (mount for mount in container.mounts.values() if mount.holds_data)
-            sources = {mount.target: mount.source for mount in mounts if mount.source not in host.untouched}
-            image = host.fingerprints.get(container.image_id, "")
-            data[container.service] = Data(sources, image, host.image_dates.get(image, ""))
+            data[container.service] = Data.of(container, host)
     return data
 
 
 def merged(copies: Sequence[Ledger], history: History) -> Ledger:
     """Return the newest copy, with what any host knows to be retired, and what the history knows better."""
-    ledger = max(copies, key=lambda copy: (copy.attempt.release, copy.serial))
+    ledger = max(copies, key=lambda copy: (copy.last_release, copy.serial))
     for copy in copies:
         ledger = replace(ledger.with_retired(copy.retired), urls=copy.urls | ledger.urls)
-    outdated = {
-        name for release in history.standing if release.number > ledger.attempt.release for name in release.hosts
-    }
+    outdated = {name for release in history.standing if release.number > ledger.last_release for name in release.hosts}
     data = _data_in(history)
     for host, recorded in ledger.data.items():
         data.setdefault(host, {}).update({name: recorded[name] for name in recorded.keys() - outdated})

@@ -63,12 +63,8 @@ def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
 def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
     engine, folder = host.engine, folder_of(project)
     containers = host.containers(project)
-    history, ledger = History(), Ledger()
     with engine.mounted(host.image, ROOT) as window:
-        if (content := engine.read(window, f"{folder}/{HISTORY}")) is not None:
-            history = history_in(content, f"{folder}/{HISTORY} on {host.name}")
-        if (content := engine.read(window, f"{folder}/{LEDGER}")) is not None:
-            ledger = ledger_in(content, f"{folder}/{LEDGER} on {host.name}")
+        history, ledger = records_in(host, window, project)
         paths = {mount.source for container in containers for mount in container.mounts.values()}
         paths.update(history.layout.paths.get(host.name, {}).values())
         seeded = [path for path in paths if path.startswith(f"{folder}/{Storage.SEEDED}/")]
@@ -94,6 +90,15 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
     return state, history, ledger
 
 
+def records_in(host: Host, window: str, project: str) -> tuple[History, Ledger]:
+    folder, history, ledger = folder_of(project), History(), Ledger()
+    if (content := host.engine.read(window, f"{folder}/{HISTORY}")) is not None:
+        history = history_in(content, f"{folder}/{HISTORY} on {host.name}")
+    if (content := host.engine.read(window, f"{folder}/{LEDGER}")) is not None:
+        ledger = ledger_in(content, f"{folder}/{LEDGER} on {host.name}")
+    return history, ledger
+
+
 def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Document]) -> dict[str, str]:
     """A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date."""
     dates = {fingerprint_of(image): date_of(image) for image in in_use}
@@ -116,6 +121,7 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
         data_images={service: data.image for service, data in recorded.items() if data.image},
         image_dates={data.image: data.image_date for data in recorded.values()} | dict(state.image_dates),
         missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
+        down_after=ledger.down_after,
     )
 
 

@@ -26,7 +26,7 @@ def serving(hosts: Sequence[Host], project: str, skipped: Collection[str] = ()) 
 
     def look_at(host: Host) -> None:
         try:
-            views[host.name] = _view_of(host)
+            views[host.name] = view_of(host)
         except FAILURES as error:
             silent[host.name] = cause_of(error)
 
@@ -38,7 +38,7 @@ def why_maybe_visited(hosts: Sequence[Host], deploy: str) -> str:
     """Return nothing only if every balancer vouches that a deploy's new version has had no request."""
     balancers = [host for host in hosts if host.settings]
     try:
-        views = in_parallel(_view_of, balancers)
+        views = in_parallel(view_of, balancers)
     except FAILURES as error:
         return f"a balancer does not respond: {cause_of(error)}"
     return doubt_of_hold({host.name: view for host, view in zip(balancers, views, strict=True)}, deploy)
@@ -56,7 +56,7 @@ def retire(host: Host, container_ids: Collection[str]) -> bool:
     return exit_code == 0
 
 
-def _view_of(host: Host) -> View:
+def view_of(host: Host) -> View:
     status, members = in_parallel(partial(_ask, host), ("status", "members"))
     if not status["haproxy"]["reachable"]:
         raise CtlError(f"HAProxy does not respond: {status['haproxy']['error']}")

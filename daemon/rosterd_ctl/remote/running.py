@@ -116,6 +116,8 @@ class HostState:
     """The fingerprint of the image with which each service has last run."""
     missing: frozenset[str] = frozenset()
     """The recorded volumes and paths that are gone."""
+    down_after: int | None = None
+    """The last release before the latest `rosterctl down`."""
 
     def without_missing(self) -> HostState:
         """Forget the data that is gone, so that it is created anew."""

@@ -1,0 +1,1 @@
+"""`rosterctl down`: takes a project off its hosts and the balancers."""
