@@ -230,7 +230,10 @@ class _Removal:
         say(f"{container.service}: removing {container.name} on {host}")
         api = self._hosts[host].engine.api
         try:
-            remove(api, container.id)
+            if self._options.deletes_data:
+                remove(api, container.id)  # without keeping its log
+            else:
+                self._hosts[host].remove(container.id)
         except APIError as error:
             if error.status_code != HTTPStatus.CONFLICT:
                 raise
