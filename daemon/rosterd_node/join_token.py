@@ -16,6 +16,8 @@ import time
 from dataclasses import dataclass, field
 from typing import IO
 
+from rosterd_node import advice
+
 PREFIX = "rosterd1."
 """The digit is the version of the format."""
 
@@ -107,6 +109,6 @@ def decode(text: str, now: float) -> Token:
         hours, clock = (now - token.expires) / 3600, time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(now))
         raise TokenError(
             f"the token expired {hours:.1f} hours ago by this machine's clock, {clock}: if the clock is right, run "
-            "`rosterd-node token` on a balancer, or `rosterd-host token` on a Docker host"
+            f"`rosterd-node token` on a balancer, or `{advice.on_host('token')}` on a Docker host"
         )
     return token

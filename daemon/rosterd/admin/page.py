@@ -6,7 +6,6 @@ from other sites, which its content security policy enforces. The template escap
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -18,7 +17,6 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from rosterd.admin.charts import HEIGHT, SPARK_SLOTS, Charts
-from rosterd.admin.setups import as_typed
 from rosterd.api import acme_wording, problems, wording
 from rosterd.api.changes import changes
 from rosterd.api.wording import EVERYTHING, Json, Mood, Search, ServiceLines, service_lines, service_state, states_in
@@ -112,7 +110,7 @@ def render(
         urgent=urgent,
         notes=[trouble for trouble in troubles if not trouble.urgent],
         deploys=list(wording.deploy_lines(status)),
-        remedy_for=lambda trouble: as_typed(problems.remedy_for(trouble), os.environ),
+        remedy_for=problems.remedy_for,
         services=[_marked(each, marks) for each in services],
         service_states=Counter(_state(each, marks) for each in wording.worst_first(status["services"])),
         more_services=more_services,

@@ -13,6 +13,7 @@ from rosterd.certificates.acme.schedule import NameStatus, Schedule, State
 from rosterd.certificates.changes import utc_time
 from rosterd.model.member import BalancerState
 from rosterd.reconcile.report import Report
+from rosterd_node import advice
 
 MAX_NAMES: Final = 100
 
@@ -89,8 +90,6 @@ def differing_accounts(states: Mapping[str, BalancerState]) -> Iterator[schema.D
         for name in names if thumbprint != common else ():
             first = holders[common][0]
             has = f"the ACME thumbprint {thumbprint}" if thumbprint else "no ACME account"
-            remedy = (
-                "copy the key with `rosterd acme export-key` and `import-key`" if thumbprint else "enable ACME there"
-            )
+            remedy = f"copy the key with `{advice.EXPORT_KEY}` and `import-key`" if thumbprint else "enable ACME there"
             text = f"{name} has {has}, and {first} has {common}, so challenges may fail: {remedy}"
             yield {"balancers": [name], "text": text, "for_s": None}

@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from rosterd_node import advice
+
 MAX_WAITING: Final = 5
 """Names that wait or are skipped, which the details list."""
 
@@ -25,7 +27,8 @@ _URL_AND_ITS_REPEAT = re.compile(r'(?P<first>(?P<url>http://[^\s"]+)[":].*?)(?: 
 def remedy_for(name: str, reason: str, *, by_dns: bool) -> str:
     kind = reason.partition(":")[0]
     if kind.startswith("cannot add the TXT record"):
-        return f"{name} cannot be validated by DNS: check the DNS provider's credentials, and run `rosterd acme retry`"
+        retry = advice.rosterd("acme", "retry")
+        return f"{name} cannot be validated by DNS: check the DNS provider's credentials, and run `{retry}`"
     if by_dns and kind in {"dns", "unauthorized"}:
         return f"the CA has not found the TXT record for {name}: check that the provider serves the public zone"
     return _REMEDIES.get(kind, "").format(name=name)

@@ -34,6 +34,7 @@ from rosterd.settings import ServiceSettings, with_assignment
 from rosterd.settings.schema import effective_check
 from rosterd.values import as_clients_send
 from rosterd.weights.effective import Weights
+from rosterd_node import advice
 from rosterd_node.declaration import declares
 
 _DECLARE = "give it the tag hosts or paths"
@@ -108,7 +109,8 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
 def _stray_states(report: Report, member: Member) -> Iterator[Stage]:
     for tag in member.stray_states({each.name for each in report.services}):
         name = tag.removeprefix("state.").partition("=")[0]
-        remedy = f"if the service was renamed, drain the new one; `rosterd ready {member.node}/{name}` removes the tag"
+        ready = advice.rosterd("ready", f"{member.node}/{name}")
+        remedy = f"if the service was renamed, drain the new one; `{ready}` removes the tag"
         yield _fails("tags", f"{tag} has no effect, since there is no service {name}", remedy=remedy)
 
 
@@ -170,7 +172,7 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
     yield _state(service.name, server, member)
     if (service.name, name) in report.set_aside:
         text = "on standby during a deploy: the other version gets the requests"
-        yield _fails("deploy", text, remedy="`rosterd status` has the deploy's phase", service=service.name)
+        yield _fails("deploy", text, remedy=f"`{advice.STATUS}` has the deploy's phase", service=service.name)
     if (weights := report.weights.get(service.name)) is not None:
         yield from _zone(weights, service, server)
         yield from _slow_start(weights, service, server)
@@ -216,7 +218,7 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
         node = member.node if isinstance(member, Member) and member.is_listed else server.name
         tag, name = ("state", node) if is_whole_node else (f"state.{service}", f"{node}/{service}")
         text = f"tagged {tag}={server.state.value}"
-        return _fails("state", text, remedy=f"run `rosterd ready {name}`", service=service)
+        return _fails("state", text, remedy=f"run `{advice.rosterd('ready', name)}`", service=service)
     if server.weight == 0:
         remedy = "raise its `weight` tag or services.weight"
         return _fails("weight", "its weight is 0", remedy=remedy, setting="services.weight", service=service)
@@ -509,7 +511,9 @@ def _stages_of_servers(report: Report, name: str, serving: Callable[[Report, str
         if number := len(serving(report, each)):
             yield _passes("servers", f"{number} serving", service=each)
         else:
-            yield _fails("servers", f"no server of {each} is serving", remedy=f"rosterd explain {each}", service=each)
+            yield _fails(
+                "servers", f"no server of {each} is serving", remedy=str(advice.rosterd("explain", each)), service=each
+            )
 
 
 def _route_setting(service: ServiceSettings, route: Route) -> str:
@@ -574,9 +578,9 @@ def _last_to_leave(entries: Iterable[Entry]) -> list[Entry]:
 def _why_no_members(report: Report, service: ServiceSettings) -> str:
     if service.source != "declared":
         tags = " ".join(f"{tag}={value}" for tag, value in service.match.items())
-        return f"no member has {tags}: compare the tags in `rosterd members`" if tags else "it has no members"
+        return f"no member has {tags}: compare the tags in `{advice.MEMBERS}`" if tags else "it has no members"
     cause = "its containers were stopped" if service.name in report.removed else "it has no members"
-    return f"{cause}: start one, or if it is gone for good, run `rosterd forget {service.name}`"
+    return f"{cause}: start one, or if it is gone for good, run `{advice.rosterd('forget', service.name)}`"
 
 
 def _as_json(stage: Stage) -> schema.Stage:

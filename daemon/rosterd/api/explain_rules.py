@@ -12,6 +12,7 @@ from rosterd.services.logins import is_below
 from rosterd.services.resolved_paths import ANYWHERE, is_ambiguous, resolved
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings
+from rosterd_node import advice
 
 
 class Effect(NamedTuple):
@@ -53,7 +54,9 @@ def maintenance(report: Report, service: ServiceSettings) -> Iterator[Effect]:
     if service.maintenance:
         yield Effect("maintenance", "503: in maintenance by the settings", "remove `maintenance = true`")
     elif service.name in report.in_maintenance:
-        yield Effect("maintenance", "503: in maintenance", f"run `rosterd ready --service {service.name}`")
+        yield Effect(
+            "maintenance", "503: in maintenance", f"run `{advice.rosterd('ready', '--service', service.name)}`"
+        )
 
 
 def missing_auth_server(report: Report, service: ServiceSettings) -> Iterator[Effect]:
@@ -65,7 +68,7 @@ def missing_auth_server(report: Report, service: ServiceSettings) -> Iterator[Ef
         yield Effect("forward_auth", f"503: no member declares the service {auth.service}", remedy)
     elif auth.service in report.not_serving:
         text = f"503: its auth server {auth.service} has no healthy server"
-        yield Effect("forward_auth", text, f"`rosterd explain {auth.service}` says why")
+        yield Effect("forward_auth", text, f"`{advice.rosterd('explain', auth.service)}` says why")
 
 
 def _access(report: Report, service: ServiceSettings, client: Address | None) -> Iterator[Effect]:
@@ -95,7 +98,11 @@ def _logins(report: Report, service: ServiceSettings, path: str) -> Iterator[Eff
         if file.users:
             yield Effect("basic_auth_file", f"401 without the password of a user in {file.path}")
         else:
-            yield Effect("basic_auth_file", f"401: {file.path} has no usable user", "add one with `rosterd passwd`")
+            yield Effect(
+                "basic_auth_file",
+                f"401: {file.path} has no usable user",
+                f"add one with `{advice.passwd(str(file.path))}`",
+            )
 
     auth = service.forward_auth
     if auth is None:

@@ -18,6 +18,7 @@ from rosterd.model import Entry, Member, MemberRecord, Quarantined, Status
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.reconcile.report import Report
 from rosterd.system.files import MIB, parse_json
+from rosterd_node import advice
 
 STATES = (*(status.value for status in Status), QUARANTINED)
 """The values of the parameter `state`."""
@@ -76,7 +77,7 @@ def records_of(text: str, label: str, skip: Skip = lambda _name, _reason: None) 
     try:
         answer = parse_json(text)
     except ValueError as error:
-        remedy = "`rosterd members --json` prints such a file, and so does `serf members -format=json`"
+        remedy = f"`{advice.rosterd('members', '--json')}` prints such a file, and so does `serf members -format=json`"
         raise MembersFileError(f"{label}: is not JSON: {error}; {remedy}") from error
     return records_in(answer, label, skip)
 
@@ -91,7 +92,8 @@ def records_in(answer: object, label: str, skip: Skip) -> tuple[MemberRecord, ..
     rows = fields.get("members")
     if not isinstance(rows, list):
         raise MembersFileError(
-            f"{label}: is not what `rosterd members --json` prints, nor `serf members -format=json`: no list 'members'"
+            f"{label}: is not what `{advice.rosterd('members', '--json')}` prints, "
+            "nor `serf members -format=json`: no list 'members'"
         )
     if len(rows) > MAX_MEMBERS:
         raise MembersFileError(f"{label}: has {len(rows):,} members; the limit is {MAX_MEMBERS:,}")

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from shlex import quote
 
 from rosterd.api import acme_wording
 from rosterd.api.wording import (
@@ -29,6 +28,7 @@ from rosterd.api.wording import (
     why_down,
 )
 from rosterd.hold_reasons import REASONS
+from rosterd_node import advice
 
 MAX_SHOWN = 20
 """Problems shown of each kind; without a limit, members would control the size of the page."""
@@ -165,11 +165,11 @@ def _of_requests(status: Json) -> Iterator[Trouble]:
 
 def _not_serving(service: Json) -> Trouble:
     name = service["name"]
-    forget = f"if it is gone for good, run `rosterd forget {name}`"
+    forget = f"if it is gone for good, run `{advice.rosterd('forget', name)}`"
     if is_removed(service):
         return Trouble(REMOVED, f"{name}: its containers were stopped, and clients get 503; {forget}", node=name)
     if service.get("forgotten_in_s") is not None:
-        text = f"has no members: `rosterd explain {name}` says what became of them; {forget}"
+        text = f"has no members: `{advice.rosterd('explain', name)}` says what became of them; {forget}"
     else:
         text = "has no healthy server" if states_in(service).total() else "has no servers"
     return Trouble(NOT_SERVING, f"{name} {text}", urgent=True, node=name)
@@ -178,7 +178,7 @@ def _not_serving(service: Json) -> Trouble:
 def _of_releases(status: Json) -> Iterator[Trouble]:
     for deploy in (each for each in status.get("deploys", ()) if each["abandoned"]):
         version = "new" if deploy["phase"] in ("switched", "kept") else "old"
-        text = f"{deploy['name']}: the {version} version serves, and both still run: run rosterd-deploy again"
+        text = f"{deploy['name']}: the {version} version serves, and both still run: run {advice.DEPLOY} again"
         yield Trouble(UNFINISHED, text, urgent=True)
     for service in status["services"]:
         if row := service.get("rollback"):
@@ -359,46 +359,45 @@ def severity_of(status: Json) -> int:
 class Remedy:
     """An anchor in `docs/guide/troubleshooting.md`, which the daemon serves as `/help.html`, and a command.
 
-    The command shows more of the cause than the problem's text does, or ends the problem. It is empty if none does.
+    The command shows more of the cause than the problem's text does, or ends the problem. It is None if none does.
     """
 
     section: str
-    command: str
+    command: advice.Command | None
 
 
-_EXPLAIN = "rosterd explain NODE"
-AGENT_LOG, HAPROXY_LOG = "journalctl -u rosterd-agent", "journalctl -u haproxy"
+_EXPLAIN = advice.rosterd("explain", "NODE")
 
 REMEDIES: Mapping[str, Remedy] = {
-    AGENT: Remedy("the-agent-is-lost", AGENT_LOG),
-    HAPROXY: Remedy("haproxy-is-lost", HAPROXY_LOG),
-    NOT_READY: Remedy("rosterd-is-not-ready", "rosterd events"),
+    AGENT: Remedy("the-agent-is-lost", advice.journal("rosterd-agent")),
+    HAPROXY: Remedy("haproxy-is-lost", advice.journal("haproxy")),
+    NOT_READY: Remedy("rosterd-is-not-ready", advice.EVENTS),
     NOT_SERVING: Remedy("a-service-does-not-serve", _EXPLAIN),
-    REMOVED: Remedy("a-site-was-removed", "rosterd forget NODE"),
-    DEGRADED: Remedy("a-service-is-degraded", "rosterd events"),
-    GUARD: Remedy("the-guard-is-engaged", "rosterd members"),
-    GUARD_OVERRIDDEN: Remedy("the-guard-is-engaged", "rosterd members"),
-    EDIT_REJECTED: Remedy("an-edit-is-rejected", "rosterd check"),
-    ACTION_FAILED: Remedy("a-change-cannot-be-applied", "rosterd events"),
-    NOT_APPLIED: Remedy("a-change-cannot-be-applied", "rosterd plan"),
+    REMOVED: Remedy("a-site-was-removed", advice.rosterd("forget", "NODE")),
+    DEGRADED: Remedy("a-service-is-degraded", advice.EVENTS),
+    GUARD: Remedy("the-guard-is-engaged", advice.MEMBERS),
+    GUARD_OVERRIDDEN: Remedy("the-guard-is-engaged", advice.MEMBERS),
+    EDIT_REJECTED: Remedy("an-edit-is-rejected", advice.rosterd("check")),
+    ACTION_FAILED: Remedy("a-change-cannot-be-applied", advice.EVENTS),
+    NOT_APPLIED: Remedy("a-change-cannot-be-applied", advice.rosterd("plan")),
     FALLBACK: Remedy("a-service-does-not-serve", _EXPLAIN),
-    CERTIFICATE: Remedy("a-certificate-is-rejected-or-expires", ""),
-    ACME: Remedy("an-automatic-certificate-is-missing", "rosterd acme retry"),
-    RULES_DIFFER: Remedy("balancers-differ", "rosterd balancers"),
-    OPEN: Remedy("gossip-is-open", "serf keygen"),
+    CERTIFICATE: Remedy("a-certificate-is-rejected-or-expires", None),
+    ACME: Remedy("an-automatic-certificate-is-missing", advice.rosterd("acme", "retry")),
+    RULES_DIFFER: Remedy("balancers-differ", advice.rosterd("balancers")),
+    OPEN: Remedy("gossip-is-open", advice.Command(("serf", "keygen"), (), advice.Place.BALANCER)),
     DISPLACED: Remedy("a-server-is-displaced", _EXPLAIN),
     BARRED: Remedy("a-server-is-barred", _EXPLAIN),
     FULL: Remedy("a-service-is-full", _EXPLAIN),
     EJECTED: Remedy("a-server-is-ejected", _EXPLAIN),
-    ROLLED_BACK: Remedy("a-canary-is-rolled-back", "rosterd events"),
-    UNFINISHED: Remedy("a-deploy-is-unfinished", "rosterd events"),
-    CHECKS_IGNORED: Remedy("checks-are-ignored", "rosterd events"),
+    ROLLED_BACK: Remedy("a-canary-is-rolled-back", advice.EVENTS),
+    UNFINISHED: Remedy("a-deploy-is-unfinished", advice.EVENTS),
+    CHECKS_IGNORED: Remedy("checks-are-ignored", advice.EVENTS),
     SPILLED: Remedy("a-zone-spills-over", _EXPLAIN),
     DAMPED: Remedy("a-server-is-damped", _EXPLAIN),
     QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
     DECLARATION: Remedy("a-declaration-is-refused", _EXPLAIN),
-    HOST: Remedy("a-host-has-a-problem", ""),
-    REFUSED: Remedy("a-container-is-refused", ""),
+    HOST: Remedy("a-host-has-a-problem", None),
+    REFUSED: Remedy("a-container-is-refused", None),
     UNUSED_TAG: Remedy("a-declaration-is-refused", _EXPLAIN),
     STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),
     DOWN: Remedy("a-server-is-down", _EXPLAIN),
@@ -408,9 +407,9 @@ REMEDIES: Mapping[str, Remedy] = {
 
 
 def remedy_for(trouble: Trouble) -> Remedy:
-    """Return the remedy with the node's name in its command, quoted for a shell."""
+    """Return the remedy with the node's name in its command."""
     remedy = REMEDIES[trouble.kind]
-    if "NODE" not in remedy.command:
+    if remedy.command is None or "NODE" not in remedy.command.words:
         return remedy
-    command = remedy.command.replace("NODE", quote(trouble.node)) if trouble.node else "rosterd status"
-    return Remedy(remedy.section, command)
+    _, verb, _ = remedy.command.words
+    return Remedy(remedy.section, advice.rosterd(verb, trouble.node) if trouble.node else advice.STATUS)

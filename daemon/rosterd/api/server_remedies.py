@@ -5,21 +5,23 @@ from __future__ import annotations
 from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status
+from rosterd_node import advice
 from rosterd_node.hosts.listing import HOST, PORTS, RETIRED, TARGET
+from rosterd_node.setups import Setup, in_use
 from rosterd_node.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
 
 UNHEALTHY = "Docker calls its container unhealthy"
-UNHEALTHY_REMEDY = "`docker inspect` has the output of its HEALTHCHECK; it returns once that passes"
+UNHEALTHY_REMEDY = f"`{advice.HEALTH_LOG}` should show why its HEALTHCHECK fails; it returns once that passes"
 
 _START_AGENT = "start its Serf agent and join it to the cluster"
 
 
 def when_unknown(table: Table) -> str:
     """Return the remedy for a name that no member has."""
-    if any(HOST in each.tags for each in table.members()):
+    if in_use() is Setup.ROSTERCTL or any(HOST in each.tags for each in table.members()):
         return (
-            "`rosterd members` has the names; if a container is missing there, "
-            "`docker logs rosterd-registrar` on its host says why"
+            f"`{advice.MEMBERS}` has the names; if a container is missing there, "
+            f"its host's registrar says why in `{advice.REGISTRAR_LOG}`"
         )
     return f"{_START_AGENT}; for a labelled container, `docker compose logs registrar` says why it has none"
 
@@ -35,20 +37,18 @@ def when_gone(entry: Entry) -> str:
     if RETIRED in member.tags:
         return WHY_RETIRED
     if entry.status is not Status.LEFT:
-        return (
-            f"its host {host} does not respond: check the machine, its network, and `docker logs rosterd-agent` there"
-        )
+        return f"its host {host} does not respond: check the machine, its network, and its `{advice.AGENT_LOG}`"
     if REMOVED in member.tags:
         return f"its container on {host} was stopped or removed: start it again if you need it"
     return (
-        f"its container has ended: on {host}, see `docker ps --all` and `docker logs {container}`; "
-        "if it runs, `docker logs rosterd-registrar`"
+        f"its container has ended on {host}: see `{advice.CONTAINERS}` and `{advice.application_log(container)}`; "
+        f"if it runs, `{advice.REGISTRAR_LOG}`"
     )
 
 
 def when_quarantined(entry: Entry) -> str:
     if entry.record is not None and REGISTRAR.encode() in entry.record.tags:
-        return "correct its label, and run `docker compose up -d`"
+        return f"correct its label, and run `{advice.START_PROJECT}`"
     return "correct it on the node with `serf tags -set`"
 
 
@@ -74,7 +74,7 @@ def when_refused(member: Member | Quarantined | None, service: str, port: int) -
         return (
             f"its host forwards to {member.tags.get(TARGET, 'the container')}: have the application listen on 0.0.0.0, "
             "not on 127.0.0.1, and set the label rosterd.port to its port; if it does, see that host's "
-            "`docker logs rosterd-agent`"
+            f"`{advice.AGENT_LOG}`"
         )
     is_plain = f"port.{service}" not in member.tags and member.port in {None, port}  # else it is another service's
     tag = "port" if is_plain else f"port.{service}"

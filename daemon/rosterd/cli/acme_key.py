@@ -13,6 +13,7 @@ from rosterd.certificates.acme.store import Store
 from rosterd.errors import AcmeError
 from rosterd.settings import load
 from rosterd.system.files import MIB
+from rosterd_node import advice
 
 
 def export_key(settings_file: Path | None, *, creates: bool = False) -> int:
@@ -39,7 +40,7 @@ def import_key(settings_file: Path | None) -> int:
     if (file := settings.acme.account_key_file) is not None:
         raise AcmeError(f"acme.account_key_file is set: put the key into {file}, or remove that setting")
     if sys.stdin.isatty():
-        raise AcmeError("the key is read from standard input: pipe `rosterd acme export-key` into this command")
+        raise AcmeError(f"the key is read from standard input: pipe `{advice.EXPORT_KEY}` into this command")
     key = account_key_in(sys.stdin.buffer.read(MIB), "standard input")
     kept = _store(settings.proxy.state_dir).replace_account_key(key)
     click.echo(f"the account key has the thumbprint {key.thumbprint}{f'; the previous one is {kept}' if kept else ''}")

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from rosterd.cli.queries import ask_daemon, signal_daemon
+from rosterd_node import advice
 
 
 def retry(settings_file: Path | None) -> int:
@@ -21,5 +22,5 @@ def retry(settings_file: Path | None) -> int:
         click.echo("no name waits for a certificate")
         return 0
     click.echo(f"retrying {', '.join(waiting)}")
-    click.echo("The CA's rate limits and the budgets still hold. `rosterd status` shows the result.")
+    click.echo(f"The CA's rate limits and the budgets still hold. `{advice.STATUS}` shows the result.")
     return 0

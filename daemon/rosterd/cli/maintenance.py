@@ -21,13 +21,14 @@ from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
 from rosterd.serf.node_names import Node
 from rosterd.settings import load_serf
+from rosterd_node import advice
 
 INTERVAL_S: Final = 0.1
 
 _SILENT: Final = "does not respond: its rosterd is stopped or too old; a stopped one catches up when it is back"
 _OBSTACLES: Final = {
-    query.SERVING: "still serves it: see `rosterd status` there; a custom template needs the fragment `access`",
-    query.CLOSED: "still responds with the maintenance page: see `rosterd status` there",
+    query.SERVING: f"still serves it: see `{advice.OTHER_STATUS}` there; a custom template needs the fragment `access`",
+    query.CLOSED: f"still responds with the maintenance page: see `{advice.OTHER_STATUS}` there",
     query.BY_KEY: "has `maintenance = true` in its settings: remove that",
     query.UNFIT: "has it as a canary or a TCP service: name an HTTP service that is no canary",
     query.UNREACHABLE: "cannot reach its HAProxy",
@@ -90,7 +91,7 @@ async def _switch(cluster: Cluster, service: str, within_s: float, *, on: bool) 
 
 def _refuse_unknown(service: str, states: set[str]) -> None:
     if states <= {query.UNKNOWN, query.UNFIT}:
-        raise NodeUnknown(f"no balancer has an HTTP service {service} that is no canary: `rosterd status` lists them")
+        raise NodeUnknown(f"no balancer has an HTTP service {service} that is no canary: `{advice.STATUS}` lists them")
 
 
 async def _ask(cluster: Cluster, message: Message, balancers: list[Node]) -> Mapping[str, Message]:

@@ -41,6 +41,7 @@ from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
 from rosterd.settings import load_serf
+from rosterd_node import advice
 from rosterd_node.node_update import NodeUpdate
 
 
@@ -89,7 +90,7 @@ class StateCommand:
                 elif error:
                     raise error
                 else:
-                    show_line(f"{name} is drained, until `rosterd ready {name}`")
+                    show_line(f"{name} is drained, until `{advice.rosterd('ready', name)}`")
             await announce_act(cluster.agent, f"drain {' '.join(names)}", "worse than the other servers")
 
         update, watch = NodeUpdate(cluster.waiter, drain, ready, self.wait_s), watch_in(cluster, watch_s)
@@ -157,7 +158,8 @@ async def _set_state(
     for node in (each.node for each in whole if state is AdminState.READY):
         for service, other in node.service_states.items():
             if other != state.value:
-                show_line(f"{node.node}/{service} keeps its state {other}, until `rosterd ready {node.node}/{service}`")
+                name = f"{node.node}/{service}"
+                show_line(f"{name} keeps its state {other}, until `{advice.rosterd('ready', name)}`")
     if problems := refusals(outcomes, state):
         raise NodeUnmoved("\n".join(problems))
 

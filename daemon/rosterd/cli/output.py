@@ -19,6 +19,7 @@ from rosterd.api.changes import mood_of, sentence
 from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
 from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
+from rosterd_node import advice
 
 Part: TypeAlias = tuple[str, str]
 """A printable text and its style, such as `bold red`."""
@@ -218,7 +219,7 @@ def print_keys(answer: Mapping[str, Any]) -> None:
     for row in answer["keys"]:
         _print_line(f"{row['key']}  {row['members']} of {answer['members']} members")
     if not answer["settled"]:
-        _print_line("the members have different keys: run `rosterd keys rotate`")
+        _print_line(f"the members have different keys: run `{advice.rosterd('keys', 'rotate')}`")
     if answer["away"]:
         _print_line(f"away: {', '.join(answer['away'])}")
 

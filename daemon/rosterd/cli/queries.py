@@ -26,6 +26,7 @@ from rosterd.api.problems import severity_of
 from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
 from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX, override_files
 from rosterd.system.files import read_text
+from rosterd_node import advice
 
 COMPARISON_WITHIN_S = 10.0
 """The daemon may have to finish an earlier comparison first, and each waits for balancers that do not respond."""
@@ -82,7 +83,7 @@ def checked_admin_of(settings_file: Path | None) -> AdminAddress:
         except SettingsError:
             raise error from None
         warning = f"the settings are not valid; querying {admin.listen} anyway"
-        click.echo(f"rosterd: warning: {warning} (`rosterd check` lists what is wrong)", err=True)
+        click.echo(f"rosterd: warning: {warning} (`{advice.rosterd('check')}` lists what is wrong)", err=True)
     return AdminAddress(admin.listen, admin.tls_certificate_file)
 
 

@@ -25,6 +25,7 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.recording.frames import Frame, FrameEncoder, Json, State, TimedDecision, advanced, json_of, whole
 from rosterd.services.table import ServiceTable
 from rosterd.system.files import MIB, parse_json, read_lines
+from rosterd_node import advice
 
 log = structlog.get_logger(__name__)
 
@@ -73,7 +74,7 @@ def frames_of(lines: Iterable[str], label: str) -> Iterator[Frame]:
     )
     _, head = next(values, (0, None))
     if not isinstance(head, dict) or FORMAT_KEY not in head:
-        raise RecordingError(f"{label}: not a recording; make one with `rosterd record FILE`")
+        raise RecordingError(f"{label}: not a recording; make one with `{advice.rosterd('record', 'FILE')}`")
     if head[FORMAT_KEY] != FORMAT:
         version = head.get("version", "unknown")
         formats = f"has the format {str(head[FORMAT_KEY])[:20]}, and this version reads {FORMAT}"

@@ -31,6 +31,7 @@ from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.startup import Startup
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Switch
 from rosterd.releases.verdict import MAX_WATCH_S, Verdict
+from rosterd_node import advice
 from rosterd_node.deploy_protocol import Aftermath, Command, Container, Engines, Verb
 from rosterd_node.route_syntax import check_path
 from rosterd_node.tags import switch as switch_in
@@ -54,7 +55,7 @@ MAX_PATH: Final = 500
 """It has to fit into a Serf query."""
 
 _NONE_PASSES: Final = "no new container passes its health check any more"
-_REGISTRAR_SAYS: Final = "`docker logs rosterd-registrar` on its host says why (with sidecars, the registrar's log)"
+_REGISTRAR_SAYS: Final = f"its host's `{advice.REGISTRAR_LOG}` says why (with sidecars, the registrar's log)"
 
 
 class Step(StrEnum):
@@ -216,7 +217,7 @@ class Facts:
         if self.error:
             return self.error
         if not self.silent:
-            return "" if self.standings else "no balancer responds: `rosterd status` on each says why"
+            return "" if self.standings else f"no balancer responds: `{advice.OTHER_STATUS}` on each says why"
         lines = (f"{name}: {why} (to go on without it: --skip-balancer {name})" for name, why in self.silent.items())
         return "; ".join(lines)
 
@@ -380,7 +381,7 @@ def _why_refused(deploy: Deploy, engines: Engines) -> str:
         )
     idle = set(range(len(deploy.options.hosts))) - {each.host for each in engines.running}
     if idle and deploy.options.terms.needs_old and not deploy.options.is_rollback:
-        return f"the service has no running container{_on(deploy, min(idle))}: start it with `docker compose up -d`"
+        return f"the service has no running container{_on(deploy, min(idle))}: start it with `{advice.START_PROJECT}`"
     if len(deploy.options.closes) > MAX_CLOSED:
         return f"--closes is given more than {MAX_CLOSED} times: name a path that has the others below it"
     return _why_not_paths(deploy.options.paths) or _why_not_paths(deploy.options.closes, "--closes")
@@ -604,7 +605,7 @@ def _await_balancers(deploy: Deploy, facts: Facts, extra_s: float = 0.0) -> Deci
     late = {name: each for name, each in facts.standings.items() if not each.is_settled}
     if not any(each.new_up for each in late.values()):  # HAProxy has nothing that it could switch to
         return _reject(deploy, facts, _NONE_PASSES)
-    return _fail(deploy, facts, f"{', '.join(late)}: HAProxy has not followed: `rosterd status` there says why")
+    return _fail(deploy, facts, f"{', '.join(late)}: HAProxy has not followed: `{advice.OTHER_STATUS}` there says why")
 
 
 def _watch(deploy: Deploy, facts: Facts) -> Decision:

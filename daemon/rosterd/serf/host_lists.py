@@ -183,7 +183,7 @@ class HostLists:
                 problem = ""
             except OSError as error:
                 if problem != str(error):
-                    effect = "commands such as `rosterd drain` do not see the changes of containers"
+                    effect = "commands such as `drain` do not see the changes of containers"
                     log.warning("host_list.unsaved", error=str(error), effect=effect)
                 problem = str(error)
                 await asyncio.sleep(RETRY_S)

@@ -30,6 +30,7 @@ from rosterd.escaping import escaped
 from rosterd.serf.node_names import Node, nodes_of
 from rosterd.serf.rpc import record_of, serf_errors
 from rosterd.system.files import decoded, parse_json, read_regular, replace_file
+from rosterd_node import advice
 from serf_rpc import Agent, AgentUnreachable, KeyReport, KeysRefused, QueryAck, connect
 
 KEY_BYTES: Final = 32
@@ -209,8 +210,8 @@ class KeyRotation:
             await self._replace(new, sorted(old.keys() - {new}), keyring, progress)
         except KeysError as error:
             raise KeysError(
-                f"{error}\nthe rotation is not complete; responsive members stay connected. Run `rosterd keys rotate` "
-                "again to continue"
+                f"{error}\nthe rotation is not complete; responsive members stay connected. "
+                f"Run `{advice.rosterd('keys', 'rotate')}` again to continue"
             ) from error
         keyring.remove_next_key()
 

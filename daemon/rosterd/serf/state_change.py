@@ -35,6 +35,7 @@ from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.rpc import CALLER_DECIDES, join, record_of, records_with_containers, serf_errors
 from rosterd.serf.stored_lists import read_lists
 from rosterd.serf.subscription import agent_at
+from rosterd_node import advice
 from serf_rpc import SerfRpcError, connect
 from serf_rpc import requests as rpc
 from serf_rpc.messages import Accepted, Members, Message, QueryEnded
@@ -279,7 +280,7 @@ class StateChange:
             why = f"does not have the state in its host's list {within}: check the host's agent, and the daemon here"
         elif asked.responded:
             tag = asked.node.tags[0]
-            why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `rosterd members`"
+            why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `{advice.MEMBERS}`"
         elif asked.received:
             why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
         else:
@@ -333,7 +334,8 @@ async def _compare(address: tuple[str, int], auth_key: str | None, within: float
 def _refuse_nodes_that_are_out(nodes: Sequence[Node]) -> None:
     """Raise NodeUnknown for a node that is to be ready in a service, while it is out of all services."""
     if lines := [
-        f"{node} stays out, since the tag `state` takes the whole node out: run `rosterd ready {node.node}` first"
+        f"{node} stays out, since the tag `state` takes the whole node out: "
+        f"run `{advice.rosterd('ready', node.node)}` first"
         for node in nodes
         if node.services and not node.shows(AdminState.READY, ())
     ]:

@@ -31,6 +31,7 @@ from rosterd.services.protections import NO_PROTECTION, Protection
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal, ServiceError, Source
 from rosterd.values import as_clients_send
+from rosterd_node import advice
 from rosterd_node.declaration import DeclarationError, parse
 from rosterd_node.sites import names_in, tags_by_site
 
@@ -357,7 +358,7 @@ class _Turn:
             reason = f"{route} is kept for {owner}, which has no members"
             if not request.protection.covers(claim.protection):
                 reason += ", and had a protection that this member lacks"
-            return Refusal(reason, f"run `rosterd forget {owner}`")
+            return Refusal(reason, f"run `{advice.rosterd('forget', owner)}`")
         role = claim.site_of or claim.part_of or owner
         return Refusal(f"{route} already leads to {owner}", f"choose another one, or join it with role={role}")
 
@@ -410,7 +411,9 @@ def _misfit(role: str, claim: Claim, request: Request, routes: int) -> Refusal |
 
 
 def _block_is_full(limit: int) -> Refusal:
-    remedy = "raise declared.max_services, or remove a service without members with `rosterd forget NAME`"
+    remedy = (
+        f"raise declared.max_services, or remove a service without members with `{advice.rosterd('forget', 'NAME')}`"
+    )
     return Refusal(f"its [[declared]] block has {limit} services, which is the limit", remedy)
 
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from rosterd_node import advice
+
 MAX_BCRYPT_COST: Final = 6
 """Cost 5, the default of `htpasswd -B`, takes 2 ms; each further step doubles that."""
 
@@ -35,7 +37,7 @@ def users_in(text: str, path: str) -> tuple[tuple[str, str], ...]:
             if mistake := _traefik_syntax(rest):
                 raise ValueError(f"{path}:{number}: {mistake}")
             if problem := "names a user for the second time" if name in users else _problem(name, hashed):
-                raise ValueError(f"{path}:{number}: {problem}: remove the line, and run `rosterd passwd {path} USER`")
+                raise ValueError(f"{path}:{number}: {problem}: remove the line, and run `{advice.passwd(str(path))}`")
             users[name] = hashed
     return tuple(users.items())
 

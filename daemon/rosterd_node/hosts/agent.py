@@ -18,7 +18,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import state_handler
+from rosterd_node import advice, state_handler
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls
@@ -368,7 +368,7 @@ def _interface_changes(changed: Callable[[], None]) -> Iterator[None]:
 async def _await_address(address: str) -> None:
     """At boot, Docker may start before the network is up."""
     if not is_own(address):
-        remedy = "if it has changed, run `rosterd-host up --address ADDRESS`"
+        remedy = f"if it has changed, run `{advice.on_host('up', '--address', 'ADDRESS')}`"
         log("host.address_missing", "warning", reason=f"waiting until this host has the address {address}; {remedy}")
     while not is_own(address):  # noqa: ASYNC110  nothing announces a route
         await asyncio.sleep(0.5)

@@ -8,6 +8,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from rosterd_node import advice
+
 VOLUME = Path("/var/lib/cluster")
 CONFIG = VOLUME / "host.json"
 INVENTORY = VOLUME / "inventory.json"
@@ -47,7 +49,9 @@ class HostConfig:
     def read(cls) -> HostConfig:
         stored = read_stored(CONFIG)
         if stored is None:
-            raise HostError("this host is in no cluster: run `rosterd-host init`, or `rosterd-host join TOKEN`")
+            raise HostError(
+                f"this host is in no cluster: run `{advice.INIT_HOST}`, or `{advice.on_host('join', 'TOKEN')}`"
+            )
         return cls(
             stored["name"], stored["address"], tuple(stored["seeds"]), stored["settings"], stored.get("ipv6", False)
         )
@@ -64,7 +68,7 @@ def read_stored(path: Path) -> dict[str, Any] | None:
     except FileNotFoundError:
         return None
     except (ValueError, LookupError, TypeError):
-        raise HostError(f"{path} is damaged: run `rosterd-host leave`, and join again") from None
+        raise HostError(f"{path} is damaged: run `{advice.on_host('leave')}`, and join again") from None
     if is_newer:
         raise HostError(f"{path} is of a newer release: use that release's images")
     return stored

@@ -18,12 +18,13 @@ import tarfile
 import time
 import zlib
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import docker
 from docker.errors import APIError, DockerException
 
-from rosterd_node import healthy
+from rosterd_node import advice, healthy, setups
 from rosterd_node.hosts import config, containers, setup
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.containers import AGENT, BALANCER, REGISTRAR
@@ -73,7 +74,7 @@ class Lifecycle:
 
     def restore(self) -> None:
         if config.CONFIG.exists():
-            raise HostError("this host is in a cluster: run `rosterd-host leave` first")
+            raise HostError(f"this host is in a cluster: run `{advice.on_host('leave')}` first")
         archive = sys.stdin.buffer.read()
         if not is_whole_backup(archive):
             raise HostError("the archive is cut short, damaged or no backup of rosterd: use another one")
@@ -121,6 +122,7 @@ class Lifecycle:
             wanted[BALANCER] = containers.balancer(
                 self._balancer_image(), host, has_ipv6=ipv6 == "on", proxies=self._proxies()
             )
+        _remember_rosterctl()
         self._runner.start(host, wanted)
         setup.wait(has_joined=has_joined)
         summary = f"{host.name} is in the cluster at {host.address}"
@@ -130,7 +132,7 @@ class Lifecycle:
         for name in (AGENT, REGISTRAR):
             state = self._runner.api.inspect_container(name)["State"]["Status"]
             if state != "running":
-                raise HostError(f"{name} is {state}: see `docker logs {name}`")
+                raise HostError(f"{name} is {state}: see `{advice.own_log(name)}`")
         say(summary)
         if host.settings and ipv6 != "absent":
             self._explain_ipv6()
@@ -181,7 +183,7 @@ class Lifecycle:
                 )
             looked_at = time.monotonic()
             if looked_at > began_at + READY_WITHIN_S:
-                raise HostError(f"the balancer is not ready after {READY_WITHIN_S:g} s: see `docker logs {BALANCER}`")
+                raise HostError(f"the balancer is not ready after {READY_WITHIN_S:g} s: see `{advice.BALANCER_LOG}`")
 
     def _warn_of_snap(self, folder: str) -> None:
         is_snap = self._runner.api.inspect_volume(containers.HOST_VOLUME)["Mountpoint"].startswith("/var/snap/")
@@ -256,6 +258,14 @@ def _as_rosterd() -> Iterator[None]:
     finally:
         os.seteuid(0)
         os.setegid(0)
+
+
+def _remember_rosterctl() -> None:
+    """The containers advise its commands from their next start on."""
+    if setups.in_use() is setups.Setup.ROSTERCTL:
+        with _as_rosterd(), contextlib.suppress(OSError):  # a full disk must not keep a host from starting
+            for mark in setups.MARKS:
+                Path(mark).touch()
 
 
 def _await_turn() -> None:

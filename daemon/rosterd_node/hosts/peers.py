@@ -10,6 +10,7 @@ from __future__ import annotations
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
+from rosterd_node import advice
 from rosterd_node.endpoints import split_endpoint
 from rosterd_node.hosts.listing import HOST as HOST_TAG
 from rosterd_node.hosts.listing import LIST_PORT
@@ -78,7 +79,7 @@ def twin_problem(members: Iterable[Member], name: str, address: str) -> str:
         return ""
     return (
         f"this host at {address} shares its name with the one at {min(others)}, so commands cannot tell them "
-        "apart: on the newer one, run `rosterd-host leave`, and join with another --name"
+        f"apart: on the newer one, run `{advice.on_host('leave')}`, and join with another --name"
     )
 
 

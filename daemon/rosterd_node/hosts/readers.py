@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rosterd_node import advice
 from rosterd_node.hosts.listing import LONG_POLL_S
 
 if TYPE_CHECKING:
@@ -48,6 +49,6 @@ def other_source(balancer: str, source: str, host: str) -> str:
     return (
         f"the balancer at {balancer} reaches {host} from {source}, as through a VPN or NAT, "
         "and is not admitted to the containers: "
-        f"if {source} is its own address, run `rosterd-host up --address {source}` on the balancer's host; "
+        f"if {source} is its own address, run `{advice.on_host('up', '--address', source)}` on the balancer's host; "
         "otherwise route between the hosts without NAT"
     )

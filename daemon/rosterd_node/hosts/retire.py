@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
+from rosterd_node import advice
 from rosterd_node.hosts import agent_client, config
 
 EXIT_FAILED = 2
@@ -16,7 +17,7 @@ def main() -> int:
         os.setuid(config.VOLUME.stat().st_uid)  # `docker exec` runs as a root that may not open the agent's socket
         agent_client.retire(sys.argv[1:])
     except OSError as error:
-        sys.stderr.write(f"{error}: see `docker logs rosterd-agent`\n")
+        sys.stderr.write(f"{error}: see `{advice.AGENT_LOG}`\n")
         return EXIT_FAILED
     return 0
 

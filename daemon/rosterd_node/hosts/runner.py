@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from docker.errors import APIError, NotFound
 
+from rosterd_node import advice, setups
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.containers import BALANCER, DEFINITION, Definition
@@ -131,16 +132,19 @@ class Runner:
         self.api.start(upgrade)
         self._follow(upgrade)
         if self.find(NEXT):
-            raise HostError("the upgrade is not complete: run `rosterd-host up` again")
+            raise HostError(f"the upgrade is not complete: run `{advice.UPDATE_HOST}` again")
         if self._digest_of(BALANCER) != wanted.labels[DEFINITION]:
             raise HostError(f"the old balancer stays; the settings are in {host.settings}/rosterd.toml")
         self.remove_retired("exited")
 
     def _create_upgrade(self, restart: str) -> str:
+        upgrade = containers.upgrade(self.registrar_image)
+        if setups.in_use() is setups.Setup.ROSTERCTL:  # it mounts no volume with a mark
+            upgrade = replace(upgrade, variables=(f"{setups.BY_ROSTERCTL}=1",))
         try:
-            return self._create(containers.upgrade(self.registrar_image), UPGRADE, restart)
+            return self._create(upgrade, UPGRADE, restart)
         except APIError as error:
-            remedy = "if another `rosterd-host up` is running, wait for its end"
+            remedy = f"if another `{advice.UPDATE_HOST}` is running, wait for its end"
             raise HostError(f"the upgrade cannot begin ({error.explanation}): {remedy}") from None
 
     def _follow(self, upgrade: str) -> None:

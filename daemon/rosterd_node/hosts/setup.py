@@ -18,7 +18,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
-from rosterd_node import join_token
+from rosterd_node import advice, join_token
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.container import KEY_BYTES
 from rosterd_node.endpoints import join_endpoint, split_endpoint
@@ -61,7 +61,9 @@ def join(name: str, address: str, settings: str) -> str:
 def _create(wanted: HostConfig, key: str) -> None:
     """An empty name or address is detected, and IPv6 stays on only if the host has it."""
     if config.CONFIG.exists():
-        raise HostError("this host is in a cluster already: `rosterd-host up` starts it, and `leave` takes it out")
+        raise HostError(
+            f"this host is in a cluster already: `{advice.UPDATE_HOST}` starts it, and `leave` takes it out"
+        )
     name = wanted.name or socket.gethostname().partition(".")[0]
     if not NAME.fullmatch(name):
         raise HostError(f"{name!r} cannot name a host: give --name with up to 40 letters, digits and '-'")
@@ -131,7 +133,9 @@ def change(address: str, settings: str) -> HostConfig:
     """Store the address and the folder of the settings, if they are given."""
     before = HostConfig.read()
     if settings and not before.settings:
-        raise HostError("this host has no balancer: leave, and join with a token of `rosterd-host token --balancer`")
+        raise HostError(
+            f"this host has no balancer: leave, and join with a token of `{advice.on_host('token', '--balancer')}`"
+        )
     address = _checked_address(address) if address else before.address
     host = replace(before, address=address, settings=settings or before.settings)
     if host != before:
@@ -202,24 +206,24 @@ def _why_not_ready(host: HostConfig, *, has_joined: bool) -> str:
     try:
         status = _sound_status()
     except OSError:
-        return "the agent does not start: see `docker logs rosterd-agent`"
+        return f"the agent does not start: see `{advice.AGENT_LOG}`"
     own = join_endpoint(host.address, config.GOSSIP_PORT)
     for name, endpoint in status.hosts:
         if has_joined and name == host.name and endpoint != own:
             raise HostError(f"the host at {endpoint} is called {name} too: give --name with another name")
     if not status.has_rules:
-        return "the agent has set no rules: see `docker logs rosterd-agent`"
+        return f"the agent has set no rules: see `{advice.AGENT_LOG}`"
     if not status.hosts:
-        return "the agent's Serf does not respond: see `docker logs rosterd-agent`"
+        return f"the agent's Serf does not respond: see `{advice.AGENT_LOG}`"
     if not status.has_report:
-        return "the registrar does not report to the agent: see `docker logs rosterd-registrar`"
+        return f"the registrar does not report to the agent: see `{advice.REGISTRAR_LOG}`"
     return _missing_member(host, status, has_joined=has_joined)
 
 
 def _missing_member(host: HostConfig, status: agent_client.Status, *, has_joined: bool) -> str:
     others = [each for each in status.balancers if split_endpoint(each, 0)[0] != host.address]
     if host.settings and len(others) == len(status.balancers):
-        return "the balancer does not start: see `docker logs rosterd-balancer`"
+        return f"the balancer does not start: see `{advice.BALANCER_LOG}`"
     if has_joined and len(status.hosts) == 1 and not others:
         return f"no other host responds: use a token from after the last change of the key, and {OPEN_PORTS}"
     return ""
@@ -245,7 +249,7 @@ def token(account_key: str = "") -> str:
 def _rules() -> str:
     text = firewall.present_rules()
     if not text:
-        raise HostError("no rules are set: see `docker logs rosterd-agent`")
+        raise HostError(f"no rules are set: see `{advice.AGENT_LOG}`")
     return text
 
 

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, cast
 import docker
 from docker.errors import APIError, DockerException, NotFound
 
-from rosterd_node import handover
+from rosterd_node import advice, handover
 from rosterd_node.handover import StepError
 from rosterd_node.hosts.containers import BALANCER
 
@@ -105,7 +105,7 @@ def _undo(old: Container, new: Container) -> None:
         old.start()
     new.rename(RETIRED + new.short_id)
     if not _passes(old, handover.await_ready):
-        say(f"the old balancer is not ready either: see `docker logs {BALANCER}`")
+        say(f"the old balancer is not ready either: see `{advice.BALANCER_LOG}`")
 
 
 def _retire(container: Container) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
-from rosterd_node import declaration
+from rosterd_node import advice, declaration
 from rosterd_node.endpoints import split_endpoint
 from rosterd_node.registrar.containers import STARTING
 from rosterd_node.registrar.labels import (
@@ -148,7 +148,7 @@ def of_health(container: Container, *, is_member: bool) -> Iterator[Finding]:
     """Yield what Docker's HEALTHCHECK means for a container's traffic."""
     if container.health == UNHEALTHY:
         effect = "gets requests only while no other server does" if is_member else "gets no requests"
-        reason = f"it {effect}: `docker inspect` has the output of its HEALTHCHECK"
+        reason = f"it {effect}: `{advice.HEALTH_LOG}` should show why its HEALTHCHECK fails"
         yield Finding("container.unhealthy", "warning", container.name, reason)
     elif container.health == STARTING and not is_member:
         yield Finding("container.starting", "info", container.name, "it joins once its HEALTHCHECK has passed")

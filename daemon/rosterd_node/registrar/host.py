@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
+from rosterd_node import advice
 from rosterd_node.hosts import agent_client, listing
 from rosterd_node.hosts.inventory import Run
 from rosterd_node.json_log import log
@@ -103,7 +104,7 @@ class HostRegistrar:
             status = agent_client.report(runs, running, roles, problems, stopped_roles(containers, roles))
         except OSError as error:
             if time.monotonic() > self._agent_seen_at + AGENT_STARTS_WITHIN_S:
-                reason = f"no change reaches the balancers ({error}): see `docker logs rosterd-agent`"
+                reason = f"no change reaches the balancers ({error}): see `{advice.AGENT_LOG}`"
                 yield Finding("registrar.agent_unreachable", "error", "rosterd-agent", reason)
             else:
                 time.sleep(AGENT_RETRY_S)

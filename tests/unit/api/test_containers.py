@@ -94,7 +94,7 @@ def test_site_that_has_members_again_is_not_removed():
 def test_removed_site_is_a_warning_and_any_other_without_members_is_critical(removed, severity, command):
     status = quiet(service("blog", serving=0, min_servers=1, forgotten_in_s=80_000.0, removed=removed))
     (trouble,) = troubles_of(status)
-    assert (severity_of(status), remedy_for(trouble).command) == (severity, f"rosterd {command} blog")
+    assert (severity_of(status), str(remedy_for(trouble).command)) == (severity, f"rosterd {command} blog")
 
 
 @pytest.mark.parametrize("status", ["alive", "failed"])

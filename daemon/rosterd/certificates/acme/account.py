@@ -18,6 +18,7 @@ from rosterd.certificates.acme.dns_hook import problems_of
 from rosterd.errors import AcmeError, SettingsError
 from rosterd.settings.acme import AcmeSettings
 from rosterd.system.files import MIB, decoded, read_regular, unreadable
+from rosterd_node import advice
 
 _BY_CURVE = {"secp256r1": jwa.ES256, "secp384r1": jwa.ES384}
 _MIN_RSA_BITS = 2048
@@ -56,7 +57,7 @@ def _pem_key(text: str, label: str) -> PrivateKeyTypes:
     except TypeError:
         raise AcmeError(f"{label}: the key has a passphrase: remove it with openssl pkey") from None
     except (ValueError, UnsupportedAlgorithm):
-        remedy = "use the output of `rosterd acme export-key`, or certbot's private_key.json"
+        remedy = f"use the output of `{advice.EXPORT_KEY}`, or certbot's private_key.json"
         raise AcmeError(f"{label}: has no private key in PEM format: {remedy}") from None
 
 

@@ -21,6 +21,7 @@ from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, grav
 from rosterd.releases.switch import NO_STEERING, ON_TRIAL, Phase, Side, Steering, Switch
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.system.stored_json import StoredJson
+from rosterd_node import advice
 
 log = structlog.get_logger(__name__)
 
@@ -249,7 +250,7 @@ class Deploys:
                     self._log_file_error(error)
 
     def _log_file_error(self, error: Exception) -> None:
-        effect = "after a restart, both versions of a deploy get requests until rosterd-deploy speaks again"
+        effect = f"after a restart, both versions of a deploy get requests until {advice.DEPLOY} speaks again"
         log.warning("deploy.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
@@ -270,4 +271,4 @@ def _log_phase(before: Switch, watch: DeployWatch) -> None:
     elif phase is Phase.KEPT and before.phase < Phase.KEPT:
         log.info("deploy.kept", deploy=name, detail=str(watch.verdict))
     elif phase in (Phase.UNDONE, Phase.DROPPED) and before.phase < Phase.UNDONE:
-        log.warning("deploy.undone", deploy=name, reason=f"rosterd-deploy says why; here, {watch.verdict}")
+        log.warning("deploy.undone", deploy=name, reason=f"{advice.DEPLOY} says why; here, {watch.verdict}")

@@ -1,0 +1,88 @@
+"""A user of rosterctl can paste each command that the daemon and the hosts advise."""
+
+from __future__ import annotations
+
+import ast
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import click
+import pytest
+
+from rosterd import cli as daemon_cli
+from rosterd_ctl import cli as ctl_cli
+from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_node import advice
+from rosterd_node.setups import Setup
+
+TREE = Path(__file__).parents[2]
+SOURCES = {
+    path.relative_to(TREE / "daemon").as_posix(): path.read_text(encoding="utf-8")
+    for package in ("rosterd", "rosterd_node")
+    for path in (TREE / "daemon" / package).rglob("*.py")
+}
+LITERAL = re.compile(r"(?:`|\b(?:[Rr]un|see) )((?:rosterd-(?:host|deploy)|rosterd |docker |journalctl|systemctl)[^`]*)")
+
+WITHOUT_ROSTERCTL = (
+    *(f"rosterd/cli/{name}" for name in ("balancer.py", "balancer_setup.py", "shared_address.py", "rolling/")),
+    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "verdicts")),
+    "rosterd/releases/script.py",
+    "rosterd_node/registrar/sidecars/",
+)
+REFERENCE = ("rosterd/cli/commands.py", "rosterd/settings/", "rosterd/services/rules.py", "rosterd/services/spec.py")
+"""The manual is generated from their descriptions."""
+NO_COUNTERPART = {
+    "rosterd/api/server_remedies.py": {"docker compose logs registrar", "docker ps --all", "docker logs"},  # sidecars
+    "rosterd/releases/deploy.py": {"rosterd roll"},
+    "rosterd/serf/keys.py": {"rosterd init"},
+    "rosterd_node/container.py": {"docker rm"},
+    "rosterd_node/hosts/runner.py": {"docker save", "docker load"},
+}
+
+
+def literal_commands(source: str) -> set[str]:
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    texts = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+    return {command.strip() for text in texts for command in LITERAL.findall(text)}
+
+
+def test_messages_take_their_commands_from_the_module_advice() -> None:
+    found = {}
+    for name, source in SOURCES.items():
+        if not name.startswith((*WITHOUT_ROSTERCTL, *REFERENCE)) and LITERAL.search(source):
+            found[name] = literal_commands(source)
+    assert {name: commands for name, commands in found.items() if commands} == NO_COUNTERPART
+
+
+def advised() -> set[advice.Command]:
+    """Return the named commands, and those of all calls, with a sample for each variable."""
+    commands = {value for value in vars(advice).values() if isinstance(value, advice.Command)}
+    for source in SOURCES.values():
+        for node in ast.walk(ast.parse(source)) if "from rosterd_node import advice" in source else ():
+            match node:
+                case ast.Call(ast.Attribute(ast.Name("advice"), function), arguments) if function != "Command":
+                    words = [word.value if isinstance(word, ast.Constant) else "sample" for word in arguments]
+                    commands.add(getattr(advice, function)(*words))
+    return commands - {advice.rosterd("sample", "sample")}  # `remedy_for` repeats a command of its table
+
+
+def parse(command: click.Command, words: list[str], parent: click.Context | None = None) -> click.Context:
+    """Raises UsageError or KeyError. Nothing is run."""
+    if isinstance(command, click.Group):
+        return parse(command.commands[words[0]], words[1:], click.Context(command, parent))
+    return command.make_context(command.name, words, parent)
+
+
+@pytest.mark.parametrize("line", sorted({advice.spell(command, Setup.ROSTERCTL) for command in advised()}))
+def test_command_line_accepts(line: str) -> None:
+    program, name, *words = shlex.split(line)
+    assert program == "rosterctl"
+    context = parse(ctl_cli.app, [name, *words])
+    if name in OF_BALANCER:
+        parse(daemon_cli.app, [name, *context.params["arguments"]])
+    elif name in OF_HOST:  # the script reads its arguments in order, and stops at --help
+        script = ["sh", TREE / "compose" / "rosterd-host", name, *context.params["arguments"], "--help"]
+        subprocess.run(script, check=True, capture_output=True)
