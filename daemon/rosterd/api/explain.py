@@ -308,7 +308,8 @@ def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.checked:
         target = _check_target(report, service, seen)
-        remedy = 'if the application never responds to it, set check.path, or check.type = "connect"' if target else ""
+        other_check = report.check_details.other_check(service, seen.name)
+        remedy = f"if the application never responds to it, {other_check}" if target else ""
         text = "waiting for its first health check"
         return _fails("check", text, remedy=remedy, setting="services.check", service=service)
     if not seen.up:

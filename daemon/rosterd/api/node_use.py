@@ -169,7 +169,17 @@ def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: Server
     # "UP 1/3" is a server that has just failed a check, or has left maintenance with the result from before it.
     # A server without a result has no check of its own: it tracks another server, or the template gives it none.
     is_up = stat.status in ("UP", "DRAIN", "no check") and (not result or result in PASSED_NAMES)
-    return "" if is_up else f"not up yet (HAProxy: {stat.status})"
+    return "" if is_up else f"not up yet: {_why_not_up(stat.status, result)}"
+
+
+def _why_not_up(status: str, check_result: str) -> str:
+    if "agent" in status:
+        return "its agent check keeps it out"
+    if check_result == "L7OKC":  # by `http-check disable-on-404`
+        return "its response to the health check asks for no requests"
+    if check_result in PASSED_NAMES:
+        return "more health checks have to pass"
+    return "its health check has no result"
 
 
 def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, timing: CheckTiming) -> float:

@@ -108,7 +108,7 @@ def deploy_lines(status: Json) -> Iterator[str]:
 def why_down(row: Json) -> str:
     result, reason = row.get("check") or "", row.get("down_reason") or ""
     if result.endswith("OK") and not reason.startswith("health check overdue"):
-        return f"health check passed ({result}): still recovering, or set down by an agent check or command"
+        return "health check passed: still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
 
 

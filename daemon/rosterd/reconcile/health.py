@@ -12,13 +12,15 @@ HAProxy's checks decide what is up. An outage needs events of its own, since no 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from rosterd.model import (
     AdminState,
     Backend,
+    Entry,
+    Member,
     Running,
     RunningServer,
     Server,
@@ -26,11 +28,9 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
+from rosterd_node.tags import REGISTRAR
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
-
-CONNECT_ONLY: Final = ' (if that is normal for the application, set check.path, or check.type = "connect")'
-"""The remedy if the default check fails on an application that works."""
 
 NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
 
@@ -80,6 +80,15 @@ class CheckDetails:
     requests: Mapping[str, str] = field(default_factory=dict)
     statuses: Mapping[ServerKey, str] = field(default_factory=dict)
     overdue: frozenset[ServerKey] = frozenset()
+    members: Mapping[str, Entry] = field(default_factory=dict, compare=False, repr=False)
+    declared: Container[str] = field(default=(), compare=False, repr=False)
+
+    def other_check(self, service: str, server: str) -> str:
+        """Return the remedy if the default check fails on an application that works."""
+        entry = self.members.get(server)
+        if service in self.declared and entry and isinstance(entry.subject, Member) and REGISTRAR in entry.subject.tags:
+            return "set the label rosterd.check=/PATH, or rosterd.check.type=connect"
+        return 'set check.path, or check.type = "connect"'
 
     def why_down(self, service: str, server: RunningServer, port: int | None = None) -> str:
         """`port` is that of the application, which is named if no connection was made."""
@@ -95,7 +104,9 @@ class CheckDetails:
             return failure.value or "not by its check"
         if failure.is_unreachable and port and " on port " not in request:
             request += f" on port {port}"
-        offer = CONNECT_ONLY if request == "GET /" and failure in (CheckFailure.STATUS, CheckFailure.TIMEOUT) else ""
+        offer = ""
+        if request == "GET /" and failure in (CheckFailure.STATUS, CheckFailure.TIMEOUT):
+            offer = f" (if that is normal for the application, {self.other_check(service, server.name)})"
         if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
             return f"health check failed: {request} returned {status}{offer}"
         return f"health check failed: {request}: {failure}{offer}"

@@ -742,7 +742,8 @@ class Reconciler:
     @property
     def _check_details(self) -> CheckDetails:
         requests = self.rollout.last_good_or_candidate.check_requests
-        return CheckDetails(requests, self.observer.check_statuses, self.overdue.out)
+        members = self.membership.table.entries
+        return CheckDetails(requests, self.observer.check_statuses, self.overdue.out, members, self.catalog.claims)
 
     @property
     def _stale_at(self) -> float | None:

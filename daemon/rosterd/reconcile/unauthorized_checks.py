@@ -74,7 +74,10 @@ class UnauthorizedChecks:
         for (name, server), status in (await self._statuses(due)).items():
             if status == "401" and name not in self.services:
                 self.services |= {name}
-                effect = "its check only connects from now on; set check.path to a path without a password"
+                effect = (
+                    "its check only connects from now on; "
+                    "set check.path, or the label rosterd.check, to a path without a password"
+                )
                 log.warning("service.check_unauthorized", service=name, server=server, effect=effect)
         if self.services != before:
             await self._save()

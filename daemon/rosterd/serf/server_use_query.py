@@ -42,10 +42,9 @@ from rosterd_node.verdicts import CLOSE, QUERY
 __all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "payload_for", "refusal_of"]
 
 MAX_REASON: Final = 200
-"""Three reasons of this length fit into `MAX_PAYLOAD` with the other fields."""
+"""Three reasons of this length in JSON fit into `MAX_PAYLOAD` with the other fields."""
 
-_NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\]')
-"""What is not printable, or takes more than one byte in JSON."""
+_NOT_PLAIN: Final = re.compile(r"[^ -~]")
 
 
 def payload_for(server: str, services: Sequence[str]) -> bytes:
@@ -76,4 +75,7 @@ def refusal_of(reason: str) -> bytes:
 
 
 def _plain(reason: str) -> str:
-    return _NOT_PLAIN.sub("?", reason[:MAX_REASON])
+    text = _NOT_PLAIN.sub("?", reason[:MAX_REASON])
+    while len(text) + text.count('"') + text.count("\\") > MAX_REASON:  # JSON escapes these two
+        text = text[:-1]
+    return text

@@ -10,6 +10,7 @@ from rosterd.api.explain import explanation
 from rosterd.api.problems import remedy_for, severity_of, troubles_of
 from rosterd.members.hosts import HostList, with_containers
 from rosterd.model.running import CheckFailure
+from rosterd.reconcile.health import CheckDetails
 from rosterd.services.claims import StoredClaim
 from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.routes import Route
@@ -54,6 +55,15 @@ def test_remedy_for_a_container_needs_no_serf(known, name, words):
     reason = explanation(known, name)["reason"]
     assert words in reason
     assert "serf" not in reason.lower()
+
+
+@pytest.mark.parametrize(
+    ("declared", "setting"), [({"nodes"}, "rosterd.check.type=connect"), ((), 'check.type = "connect"')]
+)
+def test_label_is_advised_only_where_it_sets_the_check(declared, setting):
+    known = failing(CheckFailure.STATUS)
+    details = CheckDetails({"nodes": "GET /"}, members=known.table.entries, declared=declared)
+    assert setting in explanation(replace(known, check_details=details), "app@web1")["reason"]
 
 
 def test_service_without_members_shows_what_became_of_them():

@@ -31,8 +31,10 @@ def test_wanted_server_is_not_idle_whatever_haproxy_has_for_the_moment(stats):
     ("changes", "reason"),
     [
         ({}, ""),
-        ({"status": "UP 1/3"}, "nodes: not up yet (HAProxy: UP 1/3)"),
-        ({"check_status": "INI"}, "nodes: not up yet (HAProxy: UP)"),
+        ({"status": "UP 1/3"}, "nodes: not up yet: more health checks have to pass"),
+        ({"check_status": "INI"}, "nodes: not up yet: its health check has no result"),
+        ({"status": "NOLB", "check_status": "INI"}, "nodes: not up yet: its health check has no result"),
+        ({"status": "DOWN (agent)"}, "nodes: not up yet: its agent check keeps it out"),
         ({"status": "MAINT"}, "nodes: in maintenance"),
         ({"is_throttled": True}, "nodes: slow start is not over"),
     ],

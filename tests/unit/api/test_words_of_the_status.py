@@ -14,7 +14,7 @@ from rosterd.policy import hold
 from tests.page.scenes import Json, quiet, server, service, troubled
 
 MANY = 1000
-RECOVERING = "health check passed (L7OK): still recovering, or set down by an agent check or command"
+RECOVERING = "health check passed: still recovering, or set down by an agent check or command"
 
 
 def lines_of(found: Json, max_servers: int = MANY) -> ServiceLines:

@@ -24,7 +24,9 @@ def test_query_without_a_valid_server_is_refused(payload: bytes) -> None:
         asked_in(payload)
 
 
-@pytest.mark.parametrize("use", [ServerUse(serves=True, sessions=0), ServerUse(False, 7, "a", "b", "c", 3.5, 2, 120)])
+@pytest.mark.parametrize(
+    "use", [ServerUse(serves=True, sessions=0), ServerUse(False, 7, "a", '"b"', "c\\", 3.5, 2, 120)]
+)
 def test_answer_is_parsed_as_it_was_written(use: ServerUse) -> None:
     assert verdict_in(answer_of(use)) == Verdict(**asdict(use))
 
