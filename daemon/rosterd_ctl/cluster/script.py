@@ -14,6 +14,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.pasted import on_option
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
+from rosterd_node.setups import BY_ROSTERCTL
 
 SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 
@@ -50,4 +51,5 @@ def _environ(engine: Engine) -> dict[str, str]:
     return {name: value for name, value in engine.environ.items() if name not in of_this_machine} | {
         "ROSTERD_REMOTE": "1",
         "ROSTERCTL_ON": on_option(engine.url),
+        BY_ROSTERCTL: "1",
     }

@@ -25,6 +25,7 @@ from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.running import ROOT
+from rosterd_node.setups import BY_ROSTERCTL
 
 LOCAL: Final = "rosterd"
 ON_HOST: Final = f"{ROOT}/settings"
@@ -121,7 +122,11 @@ def check(engine: Engine, image: str, files: Files) -> None:
     container = api.create_container(
         image,
         entrypoint=["rosterd", "check"],
-        environment=[f"ROSTERD_OVERRIDES={overrides}", "ROSTERD_SERF__AUTH_KEY_FILE"],  # it has no agent
+        environment=[
+            f"ROSTERD_OVERRIDES={overrides}",
+            "ROSTERD_SERF__AUTH_KEY_FILE",  # it has no agent
+            f"{BY_ROSTERCTL}=1",
+        ],
         host_config=api.create_host_config(network_mode="none", log_config=LogConfig(type="json-file")),
     )["Id"]
     try:

@@ -11,6 +11,7 @@ from rosterd_ctl.cluster.settings import localized
 from rosterd_ctl.jobs import run
 from rosterd_ctl.output import relay
 from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_node.setups import BY_ROSTERCTL
 
 _ABOUT_FILES: Final = ("check", "plan", "render")
 
@@ -44,4 +45,4 @@ def _naming_local_files(balancer: Host, arguments: Sequence[str]) -> int:
 
 
 def _command(arguments: Sequence[str], *options: str) -> list[str]:
-    return ["docker", "exec", *options, BALANCER, "rosterd", *arguments]
+    return ["docker", "exec", *options, f"--env={BY_ROSTERCTL}=1", BALANCER, "rosterd", *arguments]
