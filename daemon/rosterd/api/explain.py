@@ -512,9 +512,8 @@ def _stages_of_servers(report: Report, name: str, serving: Callable[[Report, str
         if number := len(serving(report, each)):
             yield _passes("servers", f"{number} serving", service=each)
         else:
-            yield _fails(
-                "servers", f"no server of {each} is serving", remedy=str(advice.rosterd("explain", each)), service=each
-            )
+            remedy = str(advice.rosterd("explain", each))
+            yield _fails("servers", f"no server of {each} is serving", remedy=remedy, service=each)
 
 
 def _route_setting(service: ServiceSettings, route: Route) -> str:

@@ -48,6 +48,7 @@ from rosterd.cli.output import (
 from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.errors import DaemonUnreachable
 from rosterd.escaping import escaped
+from rosterd_node import advice
 
 READ_EVENTS = 500
 """A deploy has about eight for each server."""
@@ -154,7 +155,7 @@ def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[L
         return [_clipped(line, width) for line in head[:height]]
     troubles = list(trouble_lines(status, {problems.DOWN, problems.KEPT, problems.MANUAL_STATE}))
     if len(troubles) > (most := max(2, height // 6)):
-        troubles[most - 1 :] = [[(f"and {len(troubles) - most + 1} more problems: see rosterd status", "dim")]]
+        troubles[most - 1 :] = [[(f"and {len(troubles) - most + 1} more problems: see {advice.STATUS}", "dim")]]
     recent: list[Line] = [
         [
             (f"{escaped(each.time[11:19])} ", "dim"),

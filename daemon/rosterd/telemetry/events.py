@@ -18,6 +18,7 @@ import structlog
 
 from rosterd import compat
 from rosterd.system.event_loop import pause
+from rosterd_node import advice
 
 log = structlog.get_logger(__name__)
 
@@ -169,7 +170,7 @@ async def report_omitted(limit: EventLimit, count: Callable[[int], object], ever
                 subjects=[f"{subject}: {omitted[subject]}" for subject in most],
                 subjects_total=len(omitted),
                 effect=f"at most {MAX_MEMBER_EVENTS} of each member in {MEMBER_WINDOW_S:.0f} s are logged; "
-                "see rosterd members",
+                f"see {advice.MEMBERS}",
             )
 
 
