@@ -4,22 +4,65 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
 
 import click
 
 from rosterd_ctl.cli.options import chosen_project, project_options
-from rosterd_ctl.logs import show_logs
+from rosterd_ctl.logs.choice import Choice
+from rosterd_ctl.logs.show import OWN_CONTAINERS, show_logs
+from rosterd_ctl.logs.times import stamp_in
 from rosterd_ctl.project.checkout import Checkout
+
+DEFAULT_TAIL: Final = 100
+
+
+def _stamp(text: str) -> str:
+    return stamp_in(text, datetime.now(UTC))
+
+
+def _tail(text: str | None, choice: Choice) -> int | None:
+    if text is None:
+        return None if choice.looks_back else DEFAULT_TAIL
+    if text == "all":
+        return None
+    if not text.isdecimal():
+        raise click.BadParameter(f"{text!r} is no number of lines: write 0 or more, or all", param_hint="'--tail'")
+    return int(text)
 
 
 @click.command(params=project_options("--file"))
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @click.option("-f", "--follow", is_flag=True, help="Go on printing new lines, also of new containers")
-@click.option("-n", "--tail", type=click.IntRange(1), default=100, show_default=True, help="Lines of each container")
-def logs(*, services: Sequence[str], follow: bool, tail: int) -> None:
+@click.option("-n", "--tail", metavar="LINES", help="Last lines of each container: a number, or all")
+@click.option("-t", "--timestamps", is_flag=True, help="Print each line's time, in UTC")
+@click.option("--since", type=_stamp, metavar="TIME", help="Begin at an age or a time: 24h, 2026-01-02T13:23")
+@click.option("--until", type=_stamp, metavar="TIME", help="End at an age or a time")
+@click.option("--release", type=click.IntRange(1), metavar="N", help="Only the containers that ran this release")
+def logs(  # noqa: PLR0913  one for each option
+    *,
+    services: Sequence[str],
+    follow: bool,
+    tail: str | None,
+    timestamps: bool,
+    since: str | None,
+    until: str | None,
+    release: int | None,
+) -> None:
     """Print the logs from all hosts.
+
+    These are the last 100 lines of each container. With --since, --until or --release they are all lines, also those
+    that were kept of removed containers.
 
     SERVICE may also be rosterd-balancer, rosterd-registrar or rosterd-agent.
     """
+    if since and until and since > until:
+        raise click.UsageError("--since is later than --until: exchange them")
+    if release and (own := set(services).intersection(OWN_CONTAINERS)):
+        raise click.UsageError(f"{min(own)} is part of no release: use --since instead of --release")
+    choice = Choice(services, since=since or "", until=until or "", release=release)
+    choice = replace(choice, tail=_tail(tail, choice))
     with contextlib.suppress(KeyboardInterrupt):
-        show_logs(Checkout(chosen_project()).targets(), services, tail, follow=follow)
+        show_logs(Checkout(chosen_project()).targets(), choice, follow=follow, timestamps=timestamps)

@@ -253,7 +253,7 @@ class Docker:
 
     def logs(self, reference, *, timestamps=False, **_options):
         container = self._find(reference)
-        stamp = f"{_stamp(container.started_at)} " if timestamps else ""
+        stamp = f"{datetime.fromtimestamp(container.started_at, UTC):%Y-%m-%dT%H:%M:%S.%f}000Z " if timestamps else ""
         return f"{stamp}this is {container.version}\n".encode()
 
     def get(self, url, **_options):
