@@ -112,14 +112,18 @@ class Replacement:
 
     def revert(self) -> None:
         """Take a swap back. On a host that is out of reach, its guard does that."""
+        cleared: set[Lock] = set()
 
         def remove_new(lock: Lock) -> None:
             with contextlib.suppress(*FAILURES):
                 self._whole(lock).remove_new(lock.host.engine.api, lock.host.keep_log)
+                cleared.add(lock)
 
         def start_old(lock: Lock) -> None:
             if self.snapshot:
                 self.snapshot.take_back(lock)  # if this raises, only the guard may start a container
+            if lock not in cleared:
+                self._whole(lock).remove_new(lock.host.engine.api, lock.host.keep_log)
             self._start_old(lock)
             lock.guard(self.name, None)
 
@@ -129,7 +133,7 @@ class Replacement:
             in_parallel(start_old, self._locks)
 
     def _start_old(self, lock: Lock) -> None:
-        self.swaps[lock].revert(lock.host.engine.api)
+        self.swaps[lock].start_old(lock.host.engine.api)
 
     def commit(self) -> None:
         """Let a swap stand, whatever becomes of this run."""

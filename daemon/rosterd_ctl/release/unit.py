@@ -110,7 +110,7 @@ class Unit(Replacement):
 
     def _start_old(self, lock: Lock) -> None:
         for app in self._apps:
-            app.swaps[lock].revert(lock.host.engine.api)
+            app.swaps[lock].start_old(lock.host.engine.api)
             if app in self._listeners:
                 self._await_old(app, lock.host)
         self._wait_while(lambda: any(upstream.is_going_back for upstream in self._upstreams))

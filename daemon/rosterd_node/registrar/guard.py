@@ -106,7 +106,7 @@ def _revert(api: docker.APIClient, swap: Swap, keeper: LogKeeper) -> None:
     for _ in range(ATTEMPTS):
         with contextlib.suppress(OSError):
             swap.remove_new(api, keeper.keep)
-            swap.revert(api)
+            swap.start_old(api)
             return
         time.sleep(1)
 

@@ -51,6 +51,9 @@ class Swap:
     def revert(self, api: APIClient) -> None:
         """Leave the old containers running, however far the swap or an earlier revert has got."""
         self.remove_new(api)
+        self.start_old(api)
+
+    def start_old(self, api: APIClient) -> None:
         for container, before in self.old.items():
             with contextlib.suppress(NotFound):
                 if api.inspect_container(container)["State"]["StartedAt"] == before["since"]:
