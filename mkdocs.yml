@@ -37,7 +37,7 @@ nav:
       - Access: docs/guide/access.md
       - Settings: docs/guide/settings.md
       - Hosts: docs/guide/hosts.md
-      - Monitoring: docs/guide/monitoring.md
+      - Daily work: docs/guide/monitoring.md
       - Backup and upgrade: docs/guide/backup.md
       - Troubleshooting: docs/guide/troubleshooting.md
   - Reference:
@@ -46,6 +46,7 @@ nav:
       - Settings: docs/reference/settings.md
       - Deploys: docs/reference/deploys.md
       - Projects: docs/reference/projects.md
+      - Daily work: docs/reference/daily-work.md
       - Routing: docs/reference/routing.md
       - Traffic: docs/reference/traffic.md
       - Certificates: docs/reference/certificates.md

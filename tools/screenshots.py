@@ -25,6 +25,7 @@ from rich.text import Text
 
 from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import LastAnswer, picture, refresh, text_of
+from rosterd_node.setups import BY_ROSTERCTL
 from testbed.balancer import Balancer, WebNode
 from testbed.browser import Browser, Look, browser
 
@@ -92,14 +93,14 @@ def take_top(balancer: Balancer) -> None:
     """Draw the output of `rosterd top` at 80 columns."""
     host, port = balancer.daemon.admin
     snapshot = refresh(LastAnswer(AdminAddress(f"{host}:{port}")))
-    draw("top", "rosterd top", map(text_of, picture(snapshot, 80, 24)))
+    draw("top", "rosterctl top", map(text_of, picture(snapshot, 80, 24)))
 
 
 def take_command(name: str, balancer: Balancer, *words: str) -> None:
     """Draw the output of a command."""
     command = [sys.executable, "-m", "rosterd", *words, "--settings", str(balancer.directory / "rosterd.toml")]
     done = subprocess.run(command, env=os.environ | {"COLUMNS": str(WIDE)}, capture_output=True, text=True, check=False)
-    draw(name, f"rosterd {' '.join(words)}", map(Text, done.stdout.rstrip().splitlines()), WIDE)
+    draw(name, f"rosterctl {' '.join(words)}", map(Text, done.stdout.rstrip().splitlines()), WIDE)
 
 
 def take_demo() -> None:
@@ -213,6 +214,7 @@ SCENES: dict[str, Callable[[Browser], None]] = {
 
 
 def main() -> None:
+    os.environ[BY_ROSTERCTL] = "1"  # the advice in the pictures is spelled as in the guide
     with browser() as chromium:
         for name in sys.argv[1:] or SCENES:
             SCENES[name](chromium)

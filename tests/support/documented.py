@@ -162,9 +162,27 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl history",
         "rosterctl leave --on ssh://web2",
         "rosterctl ready @web2",
-        "(umask 077 && docker -H ssh://web1 compose -p shop exec -T db pg_dump -U postgres >~/shop.sql)",
-        "rosterctl deploy db",
-        "docker -H ssh://web1 compose -p shop exec -T db psql -U postgres <~/shop.sql",
+        "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.sql)",
+        "rosterctl deploy --new-data db",
+        "rosterctl exec db psql -U postgres <~/shop.sql",
+        "rosterctl maint --service shop.example.org",
+        (
+            "rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
+            "-c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - <~/shop.sql"
+        ),
+        "rosterctl run migrate",
+        "rosterctl ready --service shop.example.org",
+        "rosterctl exec web sh",
+        "rosterctl run web ./manage.py createsuperuser",
+        "rosterctl restart",
+        "rosterctl restart worker",
+        "rosterctl logs -f web",
+        "rosterctl logs --since 24h --timestamps web",
+        "rosterctl logs --release 7",
+        "rosterctl down",
+        'NAME=shop-$(printf %s "$BRANCH" | sha256sum | cut -c1-8)',
+        'rosterctl deploy -p "$NAME" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 --yes',
+        'rosterctl down -p "$NAME" --on ssh://web1 --volumes --confirm "$NAME" --yes',
     ),
     "downloads packages, and installs into the reader's home": ("pipx install .", "pipx install --force ."),
     "signs in on other Docker hosts": (
@@ -268,7 +286,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
             "docker exec -e ROSTERD_OVERRIDES=/etc/rosterd/compose.toml:/etc/rosterd/docker-host.toml:"
             "/etc/rosterd/local/try.toml   rosterd-balancer rosterd check"
         ),
-        "rosterctl record --anonymous - >recording.jsonl",
+        "rosterctl record --anonymous --save recording.jsonl",
     ),
 }
 

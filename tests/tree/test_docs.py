@@ -16,6 +16,7 @@ from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
 from rosterd.model import Server
 from rosterd.settings import CheckSettings, Settings
+from rosterd_ctl.cli import app as rosterctl_app
 from testbed.markdown import Page, spans
 from tests.support.command_line import command_names
 from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, Command, commands_of, to_run
@@ -211,8 +212,9 @@ def test_make_targets_exist(page: Page) -> None:
 
 @each_page
 def test_commands_exist(page: Page) -> None:
-    """A page names only commands that rosterd and the local cluster have."""
+    """A page names only commands that rosterd, rosterctl and the local cluster have."""
     assert named(page, "rosterd") <= command_names(rosterd_app)
+    assert named(page, "rosterctl") <= command_names(rosterctl_app)
     assert named(page, "-m compose") <= command_names(compose_app)
 
 
