@@ -3,7 +3,7 @@
 1. Exit code 0 means that the release runs, and gets all requests.
 2. "Undone" means that the earlier release does.
 3. A good command that nothing disturbs reaches its goal, also if it repeats an interrupted one.
-4. Data keeps its place and has one writer. A kept database is never downgraded, and no rollback runs a migration.
+4. Data keeps its place and has one writer. A kept database is never downgraded, and only a deploy runs a migration.
 5. A site is served again once its hosts are back, before anyone runs a command.
 """
 
@@ -62,7 +62,7 @@ class Sequence:
         self._standing = None
         """The version of each app, while the last command has given its word for that."""
         self._places, self._database, self._harm = {}, "", []
-        self._is_rolling_back = False
+        self._may_migrate = True
         for machine in world.machines.values():
             machine.docker.on_start = partial(self._check_start, machine)
 
@@ -75,6 +75,7 @@ class Sequence:
             self._named_release: 1,
             self._add_or_drop: 2,
             self._roll_back: 5,
+            self._restart: 2,
             self._prune: 1,
             self._lose_or_regain_host: 2,
         }
@@ -188,10 +189,14 @@ class Sequence:
         needs_person = self._lost_data() or "rosterctl deploy db" in command.last_line
         assert command.exit_code == 0 or needs_person, "a rollback does not reach its goal"
 
+    def _restart(self):
+        named = self._random.choice([(), (), ("web",), ("db",)]) if self._standing else ()
+        self._run(f"restart {named}", partial(self._world.restart, *named), self._standing if named else None)
+
     def _run(self, title, action, goal=None, *, is_calm=False):
         world, before = self._world, self._standing
         accidents = [] if is_calm else [self._accident() for _ in range(self._random.choice([0, 1, 1, 2, 3]))]
-        self._is_rolling_back, self._standing, reachable = title.startswith("rollback"), None, world.reachable
+        self._may_migrate, self._standing, reachable = title.startswith("deploy"), None, world.reachable
         command = action(accidents=accidents)
         self.log.append(f"$ {title}\n{command.output}exit code {command.exit_code}, after {command.steps} steps")
         assert not self._harm, self._harm[0]
@@ -269,8 +274,8 @@ class Sequence:
 
     def _check_start(self, machine, container):
         name = container.service
-        if name == "migrate" and self._is_rolling_back:
-            self._harm.append("a rollback runs a migration")
+        if name == "migrate" and not self._may_migrate:
+            self._harm.append("a rollback or a restart runs a migration")
         if name == "db" and container.version < self._database:
             self._harm.append(f"{container.version} runs on the data of {self._database}")
         for source, _ in container.mounts.values():
