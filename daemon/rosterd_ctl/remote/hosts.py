@@ -144,7 +144,10 @@ class Host:
         return f"{api.base_url}/v{api.api_version}/containers/{window}/archive"
 
     def last_lines(self, container: str) -> str:
-        lines = self.engine.api.logs(container, tail=30).decode(errors="replace").splitlines()
+        try:
+            lines = self.engine.api.logs(container, tail=30).decode(errors="replace").splitlines()
+        except APIError as error:  # not every log driver can be read, which must not hide why a release has failed
+            lines = [f"({error.explanation})"]
         return "\n".join(f"  | {line}" for line in lines or ["(none)"])
 
     def _is_whole(self, window: str, path: str) -> bool:

@@ -140,6 +140,7 @@ def _log_keeper(lock: Lock, project: str) -> Iterator[Callable[[str], None]]:
     command = ["python", "-c", inspect.getsource(log_keeper), f"{folder_of(project)}/{guard.HISTORY}"]
     with contextlib.closing(lock.host.engine.converse(lock_of(project), command)) as keeper:
         yield keep_log
+        keep_log("")  # returns when the keeper has finished
 
 
 def _await_free(host: Host, name: str, project: str) -> None:

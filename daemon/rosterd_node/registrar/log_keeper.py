@@ -42,7 +42,8 @@ MIN_AGE_S = 7 * 24 * 3600
 """A day with many releases must not push yesterday's logs out."""
 
 OPEN_WITHIN_S = 0.5
-FINISH_WITHIN_S = 3.0
+FINISH_WITHIN_S = 6.0
+"""Less than the time for which the next run waits for the lock."""
 _FRAME_HEADER = 8
 
 
@@ -111,8 +112,8 @@ class LogKeeper:
 
         may_go, reader = threading.Event(), threading.Thread(target=read, daemon=True)
         reader.start()
-        self._readers.append(reader)
-        may_go.wait(OPEN_WITHIN_S)
+        if may_go.wait(OPEN_WITHIN_S):  # a log driver that hangs is not waited for again
+            self._readers.append(reader)
 
     def finish(self) -> None:
         give_up_at = time.monotonic() + FINISH_WITHIN_S
@@ -191,10 +192,11 @@ def _write(file: Path, content: bytes) -> None:
 
 
 def main() -> None:
+    """Answer each container's id with a line, until an empty line comes."""
     keeper = LogKeeper(docker.from_env().api, Path(sys.argv[1]))
-    for line in sys.stdin:
-        keeper.keep(line.strip())
-        sys.stdout.write(line)
+    while container := sys.stdin.readline().strip():
+        keeper.keep(container)
+        sys.stdout.write("\n")
         sys.stdout.flush()
     keeper.finish()
 

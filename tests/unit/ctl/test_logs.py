@@ -102,6 +102,15 @@ def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, m
     assert "no log of web is kept for release 1" in capsys.readouterr().err
 
 
+def test_an_unreadable_log_does_not_hide_the_cause_of_an_undo(world):
+    def fail(*_arguments, **_options):
+        raise APIError("", explanation="configured logging driver does not support reading")
+
+    world.web1.docker.logs = fail
+    world.build(worker=Behaviour.CRASHES)
+    assert "undoing the release: worker has ended" in world.deploy().output
+
+
 def test_damaged_files_are_reported_and_then_cleared_away(world, capsys):
     release(world)
     damaged = list(folder(world).glob("*.gz"))
