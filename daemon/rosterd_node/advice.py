@@ -56,7 +56,7 @@ def on_host(*arguments: str) -> Command:
 
 
 def passwd(path: str) -> Command:
-    """Rosterctl takes the project's copy of the file. A balancer's container cannot write its own."""
+    """With rosterctl, it is the project's copy of the file. A balancer's container cannot write its own."""
     in_project = path.replace("/etc/rosterd/local/", "rosterd/", 1)
     return Command(("rosterd", "passwd", path, "USER"), ("passwd", in_project, "USER"))
 
@@ -69,9 +69,10 @@ def own_log(container: str) -> Command:
     return Command(("docker", "logs", container), ("logs", container))
 
 
-def application_log(container: str) -> Command:
-    """Rosterctl takes a Compose service, which a member does not name."""
-    return Command(("docker", "logs", container), ("logs",))
+def application_log(container: str, service: str) -> Command:
+    """`service` is its Compose service. rosterctl does not know a container without one."""
+    is_known = service and not service.startswith("-")  # a member's tag must not become an option
+    return Command(("docker", "logs", container), ("logs", service) if is_known else ())
 
 
 STATUS = rosterd("status")

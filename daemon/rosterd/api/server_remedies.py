@@ -6,7 +6,7 @@ from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status
 from rosterd_node import advice
-from rosterd_node.hosts.listing import HOST, PORTS, RETIRED, TARGET
+from rosterd_node.hosts.listing import COMPOSE, HOST, PORTS, RETIRED, TARGET
 from rosterd_node.setups import Setup, in_use
 from rosterd_node.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
 
@@ -40,8 +40,9 @@ def when_gone(entry: Entry) -> str:
         return f"its host {host} does not respond: check the machine, its network, and its `{advice.AGENT_LOG}`"
     if REMOVED in member.tags:
         return f"its container on {host} was stopped or removed: start it again if you need it"
+    log = advice.application_log(container, member.tags.get(COMPOSE, "").partition("/")[2])
     return (
-        f"its container has ended on {host}: see `{advice.CONTAINERS}` and `{advice.application_log(container)}`; "
+        f"its container has ended on {host}: see `{advice.CONTAINERS}` and `{log}`; "
         f"if it runs, `{advice.REGISTRAR_LOG}`"
     )
 

@@ -24,6 +24,7 @@ BALANCER = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/set
         (advice.rosterd("forget", "a b"), "docker exec rosterd-balancer rosterd forget 'a b'", "forget 'a b'"),
         (advice.journal("haproxy"), "docker logs rosterd-balancer", "logs rosterd-balancer"),
         (advice.AGENT_LOG, "docker logs rosterd-agent", "logs rosterd-agent"),
+        (advice.application_log("shop-web-1", "web"), "docker logs shop-web-1", "logs web"),
         (advice.on_host("leave"), "rosterd-host leave", "leave --on ssh://HOST"),
         (advice.START_PROJECT, "docker compose up -d", "deploy"),
     ],
