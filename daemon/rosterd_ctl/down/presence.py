@@ -29,6 +29,19 @@ class Presence:
         alive = (member for member in view.members if member["status"] == "alive" and self._has_member(member))
         return [member["node"] for member in alive if any(view.rows_of(member))]
 
+    def is_busy_in(self, view: View) -> bool:
+        """Return whether a container has a request, or can still get one."""
+        own = list(filter(self._has_member, view.members))
+        rows = (row for member in own for _, row in view.rows_of(member))
+        if any(row["sessions"] or (row["up"] and row["state"] != "maint") for row in rows):
+            return True
+        names = {member["name"] for member in own}
+        for worker in view.status["haproxy"]["old_workers"] or ():
+            listed = [session["server"] for session in worker["oldest_sessions"]]
+            if names.intersection(listed) or (worker["sessions"] or 0) > len(listed):
+                return True
+        return False
+
     def remains_in(self, view: View, sites: Collection[str]) -> Iterator[str]:
         for service in view.status["services"]:
             if service["name"] in sites:

@@ -37,7 +37,7 @@ class Sites:
         return sorted(names)
 
     def drain(self) -> None:
-        """A connection that never ends must not keep a project up."""
+        """It uses `maint`, since `drain` leaves the last servers of a site in the traffic."""
         views = in_parallel(view_of, self._balancers)
         balancers = (member for member in views[0].members if member["role"] == tags.BALANCER)
         failed = sorted({member["node"] for member in balancers if member["status"] == "failed"})
@@ -45,9 +45,18 @@ class Sites:
             say(f"warning: the balancer on {name} is down, and may keep the sites' names for a day")
         if nodes := sorted({node for view in views for node in self._presence.nodes_in(view)}):
             say(f"draining {', '.join(nodes)}, for up to {DRAIN_S} s")
-            skipped = (f"--skip-balancer={name}" for name in failed)
-            if complaint := self._tell("drain", "--force", f"--wait={DRAIN_S}", *skipped, *nodes):
-                say(f"warning: going on, although the drain has not ended: {complaint}")
+            if complaint := self._tell("maint", "--force", *nodes):
+                say(f"warning: {complaint}")
+            self._await_idle()
+
+    def _await_idle(self) -> None:
+        """A connection that never ends must not keep a project up."""
+        give_up_at = time.monotonic() + DRAIN_S
+        while any(map(self._presence.is_busy_in, in_parallel(view_of, self._balancers))):
+            if time.monotonic() >= give_up_at:
+                say("warning: going on, although requests may still be in progress")
+                return
+            time.sleep(POLL_S)
 
     def forget(self, names: Collection[str]) -> list[str]:
         """Return what the balancers have in the end. Each may learn late that the containers are gone."""

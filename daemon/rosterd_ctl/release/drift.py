@@ -10,16 +10,12 @@ from rosterd_ctl.remote.running import Container, HostState
 
 
 def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
-    if is_down(hosts, history):
+    if _was_taken_down(hosts, history) and not any(host.containers for host in hosts):
         return
     differences = list(_differences(hosts, history))
     yield from differences
     if differences and _was_taken_down(hosts, history):
         yield "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` starts it again"
-
-
-def is_down(hosts: Sequence[HostState], history: History) -> bool:
-    return _was_taken_down(hosts, history) and not any(host.containers for host in hosts)
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:

@@ -15,7 +15,9 @@ from rosterd_ctl.project.model import Mount, Project, Storage
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History, Outcome, Release
 from rosterd_ctl.release.ledger import Data, Ledger, merged
+from rosterd_ctl.remote.balancer_views import View
 from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, folder_of, lock_of
+from rosterd_node.hosts import listing
 from tests.unit.ctl.world import World, volume
 
 ANONYMOUS = "a" * 64
@@ -155,3 +157,20 @@ def test_only_sites_that_nothing_else_declares_are_forgotten(tmp_path):
     file = ClaimsFile(tmp_path)
     file.write(claims, 0)
     assert list(Presence("shop", ["web1"]).sites_in(json.loads(file.path.read_text()))) == ["own", "part"]
+
+
+@pytest.mark.parametrize(
+    ("state", "sessions", "in_old_worker", "is_busy"),
+    [("maint", 0, "blog", False), ("maint", 1, "blog", True), ("ready", 0, "blog", True), ("maint", 0, "shop", True)],
+)
+def test_the_drain_awaits_the_requests_of_this_project_alone(state, sessions, in_old_worker, is_busy):
+    members = [
+        {"name": name, "tags": {listing.HOST: "web1", listing.COMPOSE: f"{name}/web"}} for name in ("shop", "blog")
+    ]
+    servers = [
+        {"name": "shop", "up": True, "state": state, "sessions": sessions},
+        {"name": "blog", "up": True, "state": "ready", "sessions": 5},
+    ]
+    old_worker = {"sessions": 1, "oldest_sessions": [{"server": in_old_worker}]}
+    status = {"services": [{"servers": servers}], "haproxy": {"old_workers": [old_worker]}}
+    assert Presence("shop", ["web1"]).is_busy_in(View(status, members)) is is_busy
