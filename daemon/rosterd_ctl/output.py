@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
 
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.read_ahead import ReadAhead
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -42,7 +43,7 @@ def relay(command: Sequence[str], environ: Mapping[str, str], stdin: IO[bytes] |
         return subprocess.call(command, env=environ, stdin=stdin)
     with subprocess.Popen(command, env=environ, stdin=stdin, stdout=subprocess.PIPE) as process:
         try:
-            while chunk := cast("io.BufferedReader", process.stdout).read1():
+            for chunk in ReadAhead(cast("io.BufferedReader", process.stdout).fileno()):
                 sys.stdout.buffer.write(chunk)
                 sys.stdout.buffer.flush()
             return process.wait()

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.cli import down, hosts, logs, passed_on, releases
+from rosterd_ctl.cli import containers, down, hosts, logs, passed_on, releases
 from rosterd_ctl.cli.options import project_options
 from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
 from rosterd_ctl.console import interrupt_on_signals, say
@@ -21,7 +21,10 @@ COMMANDS: Final = (
     releases.rollback,
     releases.restart,
     releases.history,
+    containers.ps,
     logs.logs,
+    containers.execute,
+    containers.run,
     down.down,
     releases.snapshots,
     releases.restore_snapshot,

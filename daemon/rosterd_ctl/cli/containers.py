@@ -1,0 +1,94 @@
+"""The commands that list a project's containers, and run something in one."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Any, Final
+
+import click
+
+from rosterd_ctl.cli.options import Command, chosen_project, project_options
+from rosterd_ctl.daily import listing, one_off
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.checkout import Checkout
+
+_COMMAND_IS_THE_REST: Final = {"allow_interspersed_args": False}
+
+
+def _of_call(command: Command) -> Command:
+    options = [
+        click.option("-d", "--detach", is_flag=True, help="Leave the command running, and return"),
+        click.option("-e", "--env", "variables", metavar="NAME[=VALUE]", multiple=True, help="Set a variable"),
+        click.option("-u", "--user", metavar="USER", help="Run as this user"),
+        click.option("-w", "--workdir", metavar="PATH", help="Run in this folder"),
+        click.option("-T", "--no-tty", "--no-TTY", "no_tty", is_flag=True, help="Use pipes, also at a terminal"),
+        click.option("-t", "--tty", is_flag=True, help="Refuse to run without a terminal"),
+        click.option("-i", "--interactive", is_flag=True, expose_value=False, help="Pass the input on, as always"),
+    ]
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def _call(
+    *,
+    service: str,
+    command: Sequence[str],
+    variables: Sequence[str],
+    no_tty: bool,
+    tty: bool,
+    **of_docker: str | bool | None,
+) -> one_off.Call:
+    # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
+    has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
+    if tty and not has_terminal:
+        raise Refused("-t needs a terminal as input and as output, and no -T: leave it out")
+    options = [f"--env={variable}" for variable in variables]
+    options += (f"--{name}" if value is True else f"--{name}={value}" for name, value in of_docker.items() if value)
+    if command and command[0] == "--":
+        command = command[1:]
+    return one_off.Call(service, command, options, has_terminal, chosen_project().hosts)
+
+
+@click.command(params=project_options("-f", "--file"))
+@click.argument("services", metavar="[SERVICE]...", nargs=-1)
+@click.option("-a", "--all", is_flag=True, expose_value=False, help="List stopped containers too, as always")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON")
+@click.option("--format", "form", type=click.Choice(["table", "json"]), help="Print a table, or JSON")
+def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
+    """List the project's containers on all hosts.
+
+    The exit code is 1 if a host does not respond.
+    """
+    if not listing.show_containers(Checkout(chosen_project()).targets(), services, as_json=as_json or form == "json"):
+        sys.exit(1)
+
+
+@click.command("exec", params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
+@click.argument("service")
+@click.argument("command", nargs=-1, required=True)
+@_of_call
+@click.option("--privileged", is_flag=True, help="Give the command extended privileges")
+@click.option("--index", type=click.IntRange(1), metavar="N", help="Take the Nth running container of `ps SERVICE`")
+def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
+    """Run a command in a serving container.
+
+    Options go before SERVICE. The exit code is the command's.
+    """
+    sys.exit(one_off.execute(Checkout(chosen_project()).targets(), _call(**call), index))
+
+
+@click.command(params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
+@click.argument("service")
+@click.argument("command", nargs=-1)
+@_of_call
+@click.option("--entrypoint", metavar="COMMAND", help="Replace the image's entrypoint")
+@click.option("--rm", is_flag=True, expose_value=False, help="Remove the container at its end, as always")
+@click.option("--no-deps", is_flag=True, expose_value=False, help="Start no other service, as always")
+def run(*, entrypoint: str | None, **call: Any) -> None:  # noqa: ANN401
+    """Run a command in a new container of the kept release.
+
+    The container gets no visitors. Options go before SERVICE. The exit code is the command's.
+    """
+    sys.exit(one_off.run(Checkout(chosen_project()).targets(), _call(**call), entrypoint))

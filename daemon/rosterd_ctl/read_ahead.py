@@ -1,0 +1,61 @@
+"""Passes a container's output on, whole, to a reader that may pause.
+
+Two seconds after a process has ended, Docker drops the output that it could not send, and still reports success.
+So a slow reader, as in `rosterctl exec db pg_dump | upload`, may slow the stream down, but must never stop it.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+from rosterd_ctl.errors import CtlError
+
+CHUNK: Final = 2**16
+FREE_BYTES: Final = 2**23
+"""So much is read ahead at full speed."""
+MIN_BYTES_PER_S: Final = 2**20
+MAX_BYTES: Final = 2**30
+
+
+class ReadAhead:
+    """The chunks of a file descriptor, which a thread reads."""
+
+    def __init__(self, descriptor: int, max_bytes: int = MAX_BYTES) -> None:
+        self._max_bytes = max_bytes
+        self._chunks: deque[bytes] = deque()
+        self._size = 0
+        self._has_overflown = False
+        self._changed = threading.Condition()
+        threading.Thread(target=self._read, args=(os.dup(descriptor),), daemon=True).start()
+
+    def __iter__(self) -> Iterator[bytes]:
+        while chunk := self._take():
+            yield chunk
+
+    def _take(self) -> bytes:
+        with self._changed:
+            self._changed.wait_for(lambda: self._chunks)
+            if self._has_overflown:
+                raise CtlError("the output is incomplete, since its reader is too slow: write it to a file first")
+            chunk = self._chunks.popleft()
+            self._size -= len(chunk)
+            self._changed.notify()
+        return chunk
+
+    def _read(self, descriptor: int) -> None:
+        with open(descriptor, "rb", buffering=0) as source:
+            while not self._has_overflown and (chunk := source.read(CHUNK)):
+                self._put(chunk)
+        self._put(b"")
+
+    def _put(self, chunk: bytes) -> None:
+        with self._changed:
+            self._chunks.append(chunk)
+            self._size += len(chunk)
+            self._has_overflown = self._size > self._max_bytes
+            self._changed.notify()
+            self._changed.wait_for(lambda: self._size < FREE_BYTES, len(chunk) / MIN_BYTES_PER_S)
