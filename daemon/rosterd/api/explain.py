@@ -59,10 +59,13 @@ class Stage:
     service: str = ""
 
 
-def stage_of_unknown(report: Report) -> Stage:
+def stage_of_unknown(report: Report, name: str) -> Stage:
     """Return the only stage of a name that no member has."""
     known = len(report.table.entries)
     remedy = server_remedies.when_unknown(report.table)
+    if sites := [service.name for service in report.services if service.name.endswith(f"-{name}")]:
+        commands = " or ".join(f"`{advice.rosterd('explain', site)}`" for site in sites[:3])
+        remedy = f"if you mean a Compose service, run {commands}; otherwise {remedy}"
     return _fails("gossip", f"none of the {known} known members has this name", remedy=remedy)
 
 
@@ -361,7 +364,7 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
         return _service_explanation(report, name, what_if)
     if entry is None and _is_url(report, name):
         return _url_explanation(report, name, what_if, client)
-    stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report)]
+    stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report, name)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
     return {
         "node": name,
