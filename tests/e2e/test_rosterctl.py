@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import signal
@@ -106,6 +107,41 @@ def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
     other.run("status")
     web1.docker("stop", *containers(web1, "shop", "worker"))
     assert "worker" in other.run("status", 1)
+    work_between_releases(team, other)
+    take_down(team, other)
+
+
+def work_between_releases(team, checkout):
+    """The checkout has a broken version and no secrets, and the worker is stopped."""
+    assert "working with bad-worker" in checkout.run("logs --release 4 worker")
+    assert checkout.run("run web sh -c 'cat VERSION -; echo $DB_PASSWORD; exit 7'", 7, text="+") == "1+s3$cret\n"
+    checkout.run("run db true", 2)
+    content = bytes(range(256)) * 10_000
+    (checkout.folder / "sent").write_bytes(content)
+    checkout.run("exec --on ssh://web2 web cat <sent >received")
+    assert (checkout.folder / "received").read_bytes() == content
+
+    with team.traffic(SHOP) as responses:
+        assert "http://shop.example.org/" in checkout.run("restart --watch 0")
+    assert not failed(responses)
+    listed = json.loads(checkout.run("ps --json"))["containers"]
+    assert [(entry["kind"], entry["release"]) for entry in listed if entry["state"] == "running"] == [
+        ("data", 1),
+        ("site", 6),
+        ("site", 6),
+        ("worker", 6),
+    ]
+    assert team.worker() == "1"
+
+
+def take_down(team, checkout):
+    checkout.run("down --volumes --yes", 2)
+    checkout.run("down --yes")
+    assert not containers(team.web1, "shop") + containers(team.web2, "shop")
+    assert team.lab.stranger.get(team.web1.address, SHOP).status == 404
+    assert "shop_db" in team.web1.docker("volume", "ls")
+    checkout.run("down --volumes --yes --confirm shop")
+    assert "shop_db" not in team.web1.docker("volume", "ls")
 
 
 def test_app_that_runs_once_keeps_its_data_and_every_request(team):

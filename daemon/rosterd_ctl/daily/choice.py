@@ -19,13 +19,14 @@ _OF_REPLICA: Final = ("ports", "restart", "scale", "hostname", "mac_address", "p
 """Docker's DNS answers for a host name too."""
 _OF_DEPLOYED_REPLICA: Final = ("replicas", "restart_policy")
 _OF_ENDPOINT: Final = ("aliases", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+_NOTHING_RUNS: Final = "no release of this project runs on these hosts: `rosterctl deploy` starts one"
 
 Located = tuple[HostState, Container]
 
 
 def require_known(service: str, known: Collection[str]) -> None:
     if not known:
-        raise Refused("these hosts have no release of this project: `rosterctl deploy` makes one")
+        raise Refused(_NOTHING_RUNS)
     if service not in known:
         raise Refused(f"the released project has no service {service}: name one of {', '.join(sorted(known))}")
 
@@ -35,11 +36,15 @@ def require_known(service: str, known: Collection[str]) -> None:
 
 def enterable(service: str, hosts: Sequence[HostState], history: History, urls: Collection[str]) -> list[Located]:
     """Return a service's running containers in the order of `ps`. `urls` are those of `--on`. Raises Refused."""
+    if not any(host.containers for host in hosts):
+        raise Refused(_NOTHING_RUNS)
     require_known(service, {*history.services, *(container.service for host in hosts for container in host.containers)})
     running = [(host, container) for host in hosts for container in host.of(service) if container.status == "running"]
     if not running:
         is_data = service in history.services and history.services[service].kind is Kind.DATA
-        other_way = f"`rosterctl deploy {service}` starts it" if is_data else f"`rosterctl run {service} sh` needs none"
+        other_way = (
+            f"`rosterctl restart {service}` starts it" if is_data else f"`rosterctl run {service} sh` needs none"
+        )
         raise Refused(f"{service} has no running container: see `rosterctl ps`; {other_way}")
     allowed = _among([host for host, _ in running], urls, service)
     found = [(host, container) for host, container in running if host in allowed]
@@ -124,7 +129,7 @@ def one_off(
     """Raises Refused."""
     project = history.current
     if project is None or not any(host.containers for host in hosts):
-        raise Refused("no release of this project runs on these hosts: `rosterctl deploy` starts one")
+        raise Refused(_NOTHING_RUNS)
     require_known(name, project.services)
     service = project.services[name]
     if service.kind is Kind.DATA:
