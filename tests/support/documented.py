@@ -180,9 +180,9 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl logs --since 24h --timestamps web",
         "rosterctl logs --release 7",
         "rosterctl down",
-        'NAME=shop-$(printf %s "$BRANCH" | sha256sum | cut -c1-8)',
-        'rosterctl deploy -p "$NAME" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 --yes',
-        'rosterctl down -p "$NAME" --on ssh://web1 --volumes --confirm "$NAME" --yes',
+        'ID=$(printf %s "$BRANCH" | sha256sum | cut -c1-8)',
+        'rosterctl deploy -p "shop-$ID" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 --yes',
+        'rosterctl down -p "shop-$ID" --on ssh://web1 --volumes --confirm "shop-$ID" --yes',
     ),
     "downloads packages, and installs into the reader's home": ("pipx install .", "pipx install --force ."),
     "signs in on other Docker hosts": (
