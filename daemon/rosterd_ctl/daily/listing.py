@@ -17,8 +17,7 @@ from rosterd_ctl.project import units
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import APP
 from rosterd_ctl.release.history import History
-from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import PROJECT, Container, container_in
+from rosterd_ctl.remote.running import ONE_OFF, Container
 
 _HEADER: Final = ("NAME", "SERVICE", "HOST", "KIND", "RELEASE", "STATE", "RESTARTS")
 
@@ -69,7 +68,7 @@ def show_containers(targets: Targets, services: Collection[str], *, as_json: boo
         entries = [
             Entry.of(container, host.name, seen.history)
             for host in hosts
-            for container in _all_containers(host, targets.project)
+            for container in host.all_containers(targets.project)
         ]
     for service in services:
         require_known(service, {*seen.history.services, *(entry.service for entry in entries)})
@@ -86,15 +85,8 @@ def show_containers(targets: Targets, services: Collection[str], *, as_json: boo
     return not unreachable
 
 
-def _all_containers(host: Host, project: str) -> list[Container]:
-    """A survey leaves out the retired and the one-off containers."""
-    listed = host.engine.api.containers(all=True, filters={"label": [f"{PROJECT}={project}"]})
-    inspected = (host.engine.container(summary["Id"]) for summary in listed)
-    return [container_in(found) for found in inspected if found]
-
-
 def _kind_of(container: Container, history: History) -> str | None:
-    if container.labels.get("com.docker.compose.oneoff") == "True":
+    if container.labels.get(ONE_OFF) == "True":
         return "one-off"
     project = history.project_with(container.service, container.release)
     if project is None:

@@ -242,7 +242,7 @@ class _Removal:
 
     def _require_no_container(self) -> None:
         for host in self._found.hosts:
-            if left := storage.containers_of(host, self._project):
+            if left := host.all_containers(self._project):
                 raise CtlError(f"{host.name} still has {left[0].name}")
 
     def _delete_on(self, host: str) -> None:

@@ -21,7 +21,7 @@ from rosterd_ctl.release.supplies import SENT_IMAGES, tagged_on
 from rosterd_ctl.release.survey import records_in
 from rosterd_ctl.remote.engine import FAILURES, Engine, connect
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import PROJECT, ROOT, Container, HostState, container_in, folder_of, neighbour_in
+from rosterd_ctl.remote.running import ROOT, HostState, folder_of, neighbour_in
 from rosterd_node.registrar.guard import HISTORY, LEDGER
 
 _RECORDS: Final = (LEDGER, HISTORY)
@@ -34,27 +34,17 @@ def inventory_of(host: Host, project: str, state: HostState, history: History) -
     with host.engine.mounted(host.image, ROOT) as window:
         others = {other: records_in(host, window, other) for other in sorted(projects - {project})}
     listed = host.engine.api.containers(all=True)
-    strangers = [container for container in listed if not _is_of(project, container)]
+    own = host.all_containers(project)
+    own_ids = {container.id for container in own}
+    strangers = [container for container in listed if container["Id"] not in own_ids]
     return Inventory(
         state=replace(state, neighbours=tuple(map(neighbour_in, strangers))),
-        containers=containers_of(host, project),
+        containers=own,
         paths=[str(path) for path in paths if str(path.parent) == folder_of(project)],
         images=_images_of(host.engine, project, history),
         network_users=dict(_network_users(strangers)),
         others=others,
     )
-
-
-def _is_of(project: str, listed: Document) -> bool:
-    """A container inherits the project's label from an image that Compose has built, but never the second one."""
-    labels = listed["Labels"] or {}
-    return labels.get(PROJECT) == project and "com.docker.compose.oneoff" in labels
-
-
-def containers_of(host: Host, project: str) -> list[Container]:
-    listed = (container for container in host.engine.api.containers(all=True) if _is_of(project, container))
-    inspected = (host.engine.container(container["Id"]) for container in listed)
-    return [container_in(container) for container in inspected if container]
 
 
 def delete(host: Host, belongings: Sequence[Belonging]) -> None:

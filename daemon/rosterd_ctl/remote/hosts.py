@@ -26,6 +26,7 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.running import (
+    ONE_OFF,
     PROJECT,
     ROOT,
     SERVICE,
@@ -53,9 +54,16 @@ class Host:
     """There is one while this run has the project's lock here."""
 
     def containers(self, project: str, service: str = "") -> list[Container]:
-        labels = [f"{PROJECT}={project}", "com.docker.compose.oneoff=False"]
+        labels = [f"{PROJECT}={project}", f"{ONE_OFF}=False"]
         if service:
             labels.append(f"{SERVICE}={service}")
+        return self._labelled(labels)
+
+    def all_containers(self, project: str) -> list[Container]:
+        """With those of `run`. The project's label alone is no proof: an image that Compose has built has it too."""
+        return self._labelled([f"{PROJECT}={project}", ONE_OFF])
+
+    def _labelled(self, labels: list[str]) -> list[Container]:
         listed = self.engine.api.containers(all=True, filters={"label": labels})
         inspected = (self.engine.container(each["Id"]) for each in listed)
         return [container_in(each) for each in inspected if each]

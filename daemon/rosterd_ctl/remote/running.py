@@ -12,6 +12,7 @@ from rosterd_ctl.remote.serving import SHORT_ID
 
 PROJECT: Final = "com.docker.compose.project"
 SERVICE: Final = "com.docker.compose.service"
+ONE_OFF: Final = "com.docker.compose.oneoff"
 CONFIG_HASH: Final = "com.docker.compose.config-hash"
 RELEASE: Final = "org.rosterd.release"
 IMAGE: Final = "org.rosterd.image"

@@ -336,3 +336,8 @@ def test_service_in_maintenance_gets_no_traffic():
     answer = explanation(replace(report(WEB), in_maintenance=frozenset({"nodes"})), "nodes")
     assert not answer["gets_traffic"]
     assert "rosterd ready --service nodes" in answer["reason"]
+
+
+def test_name_of_a_compose_service_leads_to_its_site():
+    found = replace(report(), services=(ServiceSettings(name="shop-web"),))
+    assert "explain shop-web`" in explanation(found, "web")["stages"][0]["remedy"]
