@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.history import History
 from rosterd_ctl.remote.running import Container, HostState
@@ -45,13 +46,15 @@ def _misplaced_data(host: HostState) -> Iterator[str]:
         for target, recorded in host.misplaced(container).items():
             yield (
                 f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
-                f"{recorded}: run `rosterctl down`, which keeps both, and then `rosterctl deploy`"
+                f"{recorded}: run {docker_on(host.url, 'rm', '--force', container.name)}, and then `rosterctl deploy`"
             )
 
 
 def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
-    if not serving:
+    if not serving and any(host.of(service) for host in hosts):
+        yield f"{service} is not running: `rosterctl restart {service}` starts it"
+    elif not serving:
         yield f"{service} is not running: `rosterctl deploy` starts it"
     elif lacking := sorted(set(history.hosts_of(service)) - serving):
         yield f"{service} is not running on {', '.join(lacking)}: `rosterctl deploy` starts it"

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
@@ -180,8 +181,8 @@ def _paths(
         if paths.setdefault(mount.source, path) != path:
             raise Refused(
                 f"{mount.source} is {paths[mount.source]} on {host.name}, but {container} uses {path}. To return "
-                "to the first, run `rosterctl down`, and then `rosterctl deploy`. To keep the second, write it "
-                "into the Compose file as an absolute path"
+                f"to the first, run {docker_on(host.url, 'rm', '--force', container)}, and then `rosterctl deploy`. "
+                "To keep the second, write it into the Compose file as an absolute path"
             )
     for mount in sorted(relative, key=lambda each: each.source):
         if mount.source not in paths:

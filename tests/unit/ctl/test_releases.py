@@ -130,7 +130,7 @@ def test_a_database_that_compose_has_put_on_another_folder_is_named(empty):
     database = {"image": "db:latest", "volumes": [FOLDER | {"source": "/home/ann/data"}]}
     docker.compose_create({"name": "shop", "services": {"db": database}, "volumes": {}}, "db", 1)
     docker.start("shop-db-1")
-    ends(world.deploy(), 2, "/home/ann/data", "/projects/shop/data/data", "rosterctl down")
+    ends(world.deploy(), 2, "/home/ann/data", "/projects/shop/data/data", "rm --force")
     docker.remove_container("shop-db-1", force=True)
     ends(world.deploy(), 0)
     assert docker.running("db")[0].mounts["/data"][0].endswith("/projects/shop/data/data")
