@@ -21,6 +21,7 @@ Errors go to standard error, each with its remedy.
 ## Commands for a project or a host
 
 These are `rosterctl deploy`, `setup`, `backup` and [the like](commands.md).
+Once `exec` or `run` has started your command, the exit code is that command's.
 
 {of_rosterctl}
 ## The balancer's commands

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from rosterd_ctl.cli.options import chosen_project, project_options, yes_option
+from rosterd_ctl.cli.options import chosen_project, project_options, refuse_empty_name, yes_option
 from rosterd_ctl.down.command import Options, take_down
 from rosterd_ctl.project.checkout import Checkout
 
@@ -19,4 +19,5 @@ def down(*, yes: bool, dry_run: bool, volumes: bool, confirm: str | None) -> Non
 
     Its data, history and maintenance stay, and a later deploy finds them. With -p and --on, it needs no Compose file.
     """
+    refuse_empty_name()
     take_down(Checkout(chosen_project()), Options(yes, dry_run, deletes_data=volumes, confirmed_name=confirm))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Selection
 
 Command = Callable[..., None]
@@ -22,8 +23,8 @@ def project_options(*file_flags: str) -> list[click.Option]:
         chosen = context.meta.setdefault(__name__, {})
         if isinstance(value, tuple):
             chosen[option.name] = (*chosen.get(option.name, ()), *value)
-        elif value:
-            chosen[option.name] = value
+        elif value is not None:
+            chosen[option.name] = value or chosen.get(option.name, "")
 
     file = click.Path(dir_okay=False, path_type=Path)
     option = functools.partial(click.Option, expose_value=False, callback=note)
@@ -34,6 +35,12 @@ def project_options(*file_flags: str) -> list[click.Option]:
         option(["--profile", "profiles"], metavar="NAME", multiple=True, help="A Compose profile to turn on"),
         option(["--on", "hosts"], metavar="HOST", multiple=True, help="A host, in place of x-rosterd.hosts"),
     ]
+
+
+def refuse_empty_name() -> None:
+    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's clean-up must never reach."""
+    if click.get_current_context().meta.get(__name__, {}).get("name") == "":
+        raise Refused("the name after -p is empty: give the project's name, or leave -p out")
 
 
 def chosen_project() -> Selection:

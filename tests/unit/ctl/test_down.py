@@ -8,9 +8,11 @@ import pytest
 from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
+from rosterd_ctl.cli import app
 from rosterd_ctl.down.belongings import Inventory, data_of, networks_of
 from rosterd_ctl.down.plan import as_down, waves
 from rosterd_ctl.down.presence import Presence
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Mount, Project, Storage
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History, Outcome, Release
@@ -174,3 +176,8 @@ def test_the_drain_awaits_the_requests_of_this_project_alone(state, sessions, in
     old_worker = {"sessions": 1, "oldest_sessions": [{"server": in_old_worker}]}
     status = {"services": [{"servers": servers}], "haproxy": {"old_workers": [old_worker]}}
     assert Presence("shop", ["web1"]).is_busy_in(View(status, members)) is is_busy
+
+
+def test_unset_name_of_a_preview_does_not_mean_production(tmp_path):
+    with pytest.raises(Refused, match="-p is empty"):
+        app(["-p", "", "down", "--yes", f"--on=unix://{tmp_path}/none"], standalone_mode=False)
