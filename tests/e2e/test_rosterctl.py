@@ -113,6 +113,9 @@ def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
 
 def work_between_releases(team, checkout):
     """The checkout has a broken version and no secrets, and the worker is stopped."""
+    assert checkout.run("status --check", 1).startswith("WARNING: worker")
+    checkout.run("record --save recording")
+    checkout.run("replay recording")
     assert "working with bad-worker" in checkout.run("logs --release 4 worker")
     assert checkout.run("run web sh -c 'cat VERSION -; echo $DB_PASSWORD; exit 7'", 7, text="+") == "1+s3$cret\n"
     checkout.run("run db true", 2)

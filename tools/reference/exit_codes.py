@@ -43,7 +43,7 @@ reach a balancer, the table above applies. The *kinds* are the names of the erro
 | The settings cannot be read. | 3 | 3, unknown |
 
 rosterctl turns a 0 into 1 if a container of the project is missing, or is not of the current release.
-With `--check`, a host that rosterctl cannot reach is a warning too, and reaching no balancer is critical.
+The containers of a host that it cannot reach count as missing. With `--check`, reaching no balancer is critical.
 
 ## rosterd-node
 

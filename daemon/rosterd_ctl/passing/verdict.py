@@ -32,7 +32,7 @@ class Findings:
 
 def as_check(line: str, of_balancer: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
-    exit_code = max(found.exit_code(of_balancer), int(bool(found.unreachable)))
+    exit_code = found.exit_code(of_balancer)
     own = [*found.of_hosts, *found.problems]
     text = line.strip().removeprefix(f"{_WORDS.get(of_balancer)}: ") or "the balancer has printed no status"
     parts = [*own, f"the balancer: {text}"] if exit_code > of_balancer else [text, *own]

@@ -52,11 +52,16 @@ def _misplaced_data(host: HostState) -> Iterator[str]:
 
 def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
+    expected, reached = set(history.hosts_of(service)), {host.name for host in hosts}
+    if unseen := sorted(expected - reached):
+        yield f"{service} may not be running on {', '.join(unseen)}, which was not reached"
+        if expected.isdisjoint(reached):
+            return
     if not serving and any(host.of(service) for host in hosts):
         yield f"{service} is not running: `rosterctl restart {service}` starts it"
     elif not serving:
         yield f"{service} is not running: `rosterctl deploy` starts it"
-    elif lacking := sorted(set(history.hosts_of(service)) - serving):
+    elif lacking := sorted((expected & reached) - serving):
         yield f"{service} is not running on {', '.join(lacking)}: `rosterctl deploy` starts it"
 
 

@@ -22,7 +22,7 @@ DRIFT = Findings("shop", problems=["worker is not running"])
     [
         (Findings("shop"), [0, 1, 2, 3]),
         (DRIFT, [1, 1, 2, 3]),
-        (Findings("shop", ["ssh://web2"]), [1, 1, 2, 3]),
+        (Findings("shop", ["ssh://web2"]), [0, 1, 2, 3]),
         (Findings("shop", problems=["damaged"], failure_code=2), [2, 2, 2, 3]),
     ],
 )
