@@ -559,7 +559,7 @@ def _try(deploy: Deploy, facts: Facts) -> Decision:
             return Decision(deploy)
         return _fail(deploy, facts, f"no balancer has tried {missing[0] or 'the health check'} in time: raise --wait")
     results = {path: facts.tried[path] for path in deploy.paths}
-    if failure := deploy_words.failed_rehearsal(results):
+    if failure := deploy_words.failed_rehearsal(results, has_old=bool(deploy.old)):
         return _reject(deploy, facts, failure)
     rehearsed = replace(deploy, rehearsed=deploy_words.rehearsed(results))
     messages = tuple(deploy_words.of_rehearsal(results))
@@ -612,7 +612,7 @@ def _watch(deploy: Deploy, facts: Facts) -> Decision:
     watched_s = facts.now - deploy.since
     if not deploy.switch.is_watched:
         return _pass(deploy, facts) if watched_s >= PAGE_LOAD_S else Decision(deploy)
-    if failure := deploy_words.failed_rehearsal(facts.tried):
+    if failure := deploy_words.failed_rehearsal(facts.tried, has_old=bool(deploy.old)):
         return _reject(deploy, facts, "\n".join((failure, *_counts(deploy, facts))))
     if facts.silence:
         return _watch_in_silence(deploy, facts)

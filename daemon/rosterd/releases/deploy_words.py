@@ -15,16 +15,17 @@ _WORSE: Final = "worse than the old version"
 _KEEP: Final = "to keep such a release, give"
 
 
-def failed_rehearsal(results: Mapping[str, Tried]) -> str:
+def failed_rehearsal(results: Mapping[str, Tried], *, has_old: bool) -> str:
     """Return the lines for the first path that is worse; none if all have passed."""
+    failed = _WORSE if has_old else "the rehearsal has failed"
     for path, tried in results.items():
         if tried.is_worse and path == HEALTH_CHECK:
             remedy = "if that is intended, name another path in the label rosterd.check"
-            return f"{_WORSE}: to the health check, {tried.statuses}; {remedy}"
+            return f"{failed}: to the health check, {tried.statuses}; {remedy}"
         if tried.is_worse:
             unwatched = "--watch 0" if path == FRONT_PAGE else f"--watch 0, and do not try {path}"
             option = f"--closes {quote(tried.closes)}" if tried.closes else unwatched
-            return f"{_WORSE}: {tried.text or f'to GET {path}, {tried.statuses}'}\n{_KEEP} {option}"
+            return f"{failed}: {tried.text or f'to GET {path}, {tried.statuses}'}\n{_KEEP} {option}"
     return ""
 
 

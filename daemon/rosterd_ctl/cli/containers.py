@@ -43,7 +43,7 @@ def _call(
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
     if tty and not has_terminal:
-        raise Refused("-t needs a terminal as input and as output, and no -T: leave it out")
+        raise Refused("-t needs a terminal as input and as output: leave -t out")
     options = [f"--env={variable}" for variable in variables]
     options += (f"--{name}" if value is True else f"--{name}={value}" for name, value in of_docker.items() if value)
     if command and command[0] == "--":
