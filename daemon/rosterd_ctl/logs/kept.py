@@ -40,6 +40,8 @@ class KeptLogs:
         if choice.tail == 0 or stamp_of(datetime.fromtimestamp(log.removed_at, UTC)) < choice.since:
             return []
         source = f"{log.name}@{self._host.name}"
+        if log.release:  # a later container may have the same name
+            source += f" (release {log.release})"
         content = _unpacked(self._read(f"{FOLDER}/{log.file}"))
         if content is None:
             say(f"warning: the kept log of {source} is missing or damaged")
