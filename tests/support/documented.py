@@ -162,12 +162,12 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl history",
         "rosterctl leave --on ssh://web2",
         "rosterctl ready @web2",
-        "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.sql)",
+        "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.new && mv ~/shop.new ~/shop.sql)",
         "rosterctl deploy --new-data db",
         "rosterctl exec db psql -U postgres <~/shop.sql",
         "rosterctl maint --service shop.example.org",
         (
-            "rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
+            "grep -q 'dump complete' ~/shop.sql && rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
             "-c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - <~/shop.sql"
         ),
         "rosterctl run migrate",
