@@ -2,7 +2,48 @@
 
 from __future__ import annotations
 
+import re
 import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+_PLACING: Final = ("deploy", "rollback")
+_OF_PROJECT: Final = (
+    *_PLACING,
+    "restart",
+    "history",
+    "ps",
+    "logs",
+    "exec",
+    "run",
+    "down",
+    "snapshots",
+    "restore-snapshot",
+)
+_ADVISED: Final = re.compile(r"`rosterctl ([a-z][^`]*)`")
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    """How the user has chosen the project. Without that, advice about a preview would act on production."""
+
+    command: str = ""
+    options: Sequence[str] = ()
+    hosts: Sequence[str] = ()
+
+    def completed(self, message: str) -> str:
+        return _ADVISED.sub(self._with_options, message)
+
+    def _with_options(self, advised: re.Match[str]) -> str:
+        command, *arguments = advised[1].split()
+        if command not in _OF_PROJECT or not {"-p", "-f", "--env-file", "--on"}.isdisjoint(arguments):
+            return advised[0]
+        words = ["rosterctl", *self.options]
+        # For `exec`, --on picks one of the hosts. A deploy would take the project off all others.
+        if command not in _PLACING or self.command in _PLACING:
+            words += (f"--on={host}" for host in self.hosts)
+        return f"`{shlex.join(words)} {advised[1]}`"
 
 
 def docker_on(url: str, *words: str) -> str:

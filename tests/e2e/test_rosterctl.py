@@ -118,7 +118,7 @@ def work_between_releases(team, checkout):
     checkout.run("replay recording")
     assert "working with bad-worker" in checkout.run("logs --release 4 worker")
     assert checkout.run("run web sh -c 'cat VERSION -; echo $DB_PASSWORD; exit 7'", 7, text="+").strip() == "1+s3$cret"
-    checkout.run("run db true", 2)
+    assert "`rosterctl -p shop exec db" in checkout.run("run -p shop db true", 2)
     content = bytes(range(256)) * 10_000
     (checkout.folder / "sent").write_bytes(content)
     checkout.run("exec --on ssh://web2 web cat <sent >received")

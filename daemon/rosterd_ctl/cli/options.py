@@ -8,7 +8,9 @@ from pathlib import Path
 
 import click
 
+from rosterd_ctl.console import advise_for
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.pasted import Invocation
 from rosterd_ctl.project.checkout import Selection
 
 Command = Callable[..., None]
@@ -44,4 +46,12 @@ def refuse_empty_name() -> None:
 
 
 def chosen_project() -> Selection:
-    return Selection(**click.get_current_context().meta.get(__name__, {}))
+    """From here on, each advised command has the same options."""
+    context = click.get_current_context()
+    selection = Selection(**context.meta.get(__name__, {}))
+    options = ["-p", selection.name] if selection.name else []
+    options += (f"--file={file}" for file in selection.files)
+    options += (f"--env-file={file}" for file in selection.env_files)
+    options += (f"--profile={profile}" for profile in selection.profiles)
+    advise_for(Invocation(str(context.command.name), options, selection.hosts))
+    return selection

@@ -11,7 +11,7 @@ from dataclasses import replace
 import click
 
 from rosterd_ctl.cluster.settings import localized
-from rosterd_ctl.console import harmless, say
+from rosterd_ctl.console import harmless, pasteable, say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import meanwhile
 from rosterd_ctl.passing import calls, verdict
@@ -96,7 +96,8 @@ def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: c
         return replace(found, is_being_released=True)
     hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
     retired = [of_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger)]
-    return replace(found, problems=[*drift(seen.states, seen.history), *retired])
+    problems = [*drift(seen.states, seen.history), *retired]
+    return replace(found, problems=[pasteable(problem) for problem in problems])
 
 
 def _exit_code_of(error: Exception) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project.model import Kind
@@ -10,10 +10,10 @@ from rosterd_ctl.release.history import History
 from rosterd_ctl.remote.running import Container, HostState
 
 
-def drift(hosts: Sequence[HostState], history: History) -> Iterator[str]:
+def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
     if _was_taken_down(hosts, history) and not any(host.containers for host in hosts):
         return
-    differences = list(_differences(hosts, history))
+    differences = list(_differences(hosts, history, skipped))
     yield from differences
     if differences and _was_taken_down(hosts, history):
         yield "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` starts it again"
@@ -24,14 +24,14 @@ def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
     return any(host.down_after is not None and host.down_after >= last for host in hosts)
 
 
-def _differences(hosts: Sequence[HostState], history: History) -> Iterator[str]:
+def _differences(hosts: Sequence[HostState], history: History, skipped: Collection[str]) -> Iterator[str]:
     for host in hosts:
         yield from _misplaced_data(host)
     if release := history.unfinished:
         yield f"release {release.number} by {release.person} is unfinished: if its run has died, run `rosterctl deploy`"
     elif history.current:
         for name, service in history.current.services.items():
-            if service.kind is not Kind.MIGRATION:
+            if service.kind is not Kind.MIGRATION and name not in skipped:
                 yield from _missing(name, hosts, history)
                 yield from _of_running(name, hosts, history)
 

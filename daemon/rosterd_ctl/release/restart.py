@@ -104,4 +104,4 @@ class RestartPlanner(Planner):
         return "left alone, since it is not named"
 
     def _notes(self, _created: Sequence[Service]) -> Iterator[str]:
-        return drift(self._hosts, self._history)
+        return drift(self._hosts, self._history, skipped=self._request.named)

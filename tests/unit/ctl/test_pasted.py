@@ -1,11 +1,21 @@
+"""Advice is about the project that the user has chosen."""
+
 import pytest
 
-from rosterd_ctl.pasted import docker_on
+from rosterd_ctl.pasted import Invocation
 
 
 @pytest.mark.parametrize(
-    ("url", "command"),
-    [("", "docker ps"), ("live", "docker --context live ps"), ("ssh://[::1]:2", "docker -H 'ssh://[::1]:2' ps")],
+    ("running", "advised", "pasted"),
+    [
+        ("run", "exec db sh", "-p pr7 --on=ssh://web1 exec db sh"),
+        ("deploy", "rollback", "-p pr7 --on=ssh://web1 rollback"),
+        ("exec", "deploy", "-p pr7 deploy"),
+        ("deploy", "setup", "setup"),
+        ("deploy", "down -p other", "down -p other"),
+    ],
 )
-def test_each_kind_of_host_has_its_option(url, command):
-    assert docker_on(url, "ps") == f"`{command}`"
+def test_advice_repeats_the_options_but_moves_no_project(running, advised, pasted):
+    invocation = Invocation(running, ["-p", "pr7"], ["ssh://web1"])
+    completed = invocation.completed(f"run `rosterctl {advised}` now")
+    assert completed == invocation.completed(completed) == f"run `rosterctl {pasted}` now"
