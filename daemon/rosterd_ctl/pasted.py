@@ -37,11 +37,12 @@ class Invocation:
 
     def _with_options(self, advised: re.Match[str]) -> str:
         command, *arguments = advised[1].split()
-        if command not in _OF_PROJECT or not {"-p", "-f", "--env-file", "--on"}.isdisjoint(arguments):
+        if command not in _OF_PROJECT or not {"-p", "-f", "--env-file"}.isdisjoint(arguments):
             return advised[0]
         words = ["rosterctl", *self.options]
         # For `exec`, --on picks one of the hosts. A deploy would take the project off all others.
-        if command not in _PLACING or self.command in _PLACING:
+        keeps_hosts = command not in _PLACING or self.command in _PLACING
+        if keeps_hosts and "--on" not in arguments:
             words += (f"--on={host}" for host in self.hosts)
         return f"`{shlex.join(words)} {advised[1]}`"
 

@@ -143,7 +143,16 @@ def one_off(
         raise Refused(f"{name} belongs on {', '.join(names[name])}, which does not respond: check that host")
     host = max(_among(placed, urls, name), key=lambda host: host.name == history.layout.first_host)
     require_data(definitions.mounts(service, host), host)
+    if project.data_of(service) and _may_restore_snapshot(history):
+        raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
     return OneOff(definitions, service, host, history.standing[-1].number)
+
+
+def _may_restore_snapshot(history: History) -> bool:
+    release = history.unfinished
+    if release is None or release.is_restart:
+        return False
+    return any(service.takes_snapshot for service in release.services.values())
 
 
 def _host_names(service: str, history: History) -> Sequence[str]:

@@ -13,6 +13,7 @@ from dataclasses import asdict
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project.model import EXTENSION
 from rosterd_ctl.release import snapshot_checks
 from rosterd_ctl.release.journal import Journal
@@ -20,7 +21,7 @@ from rosterd_ctl.release.plan import Plan
 from rosterd_ctl.remote.balancer import why_maybe_visited
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
-from rosterd_ctl.remote.running import Container, container_in, neighbour_in
+from rosterd_ctl.remote.running import ONE_OFF, Container, container_in, neighbour_in
 from rosterd_node.registrar.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
 from rosterd_node.registrar.swap import Swap
 
@@ -58,7 +59,7 @@ class Snapshot:
         except CopyFailed as error:
             cause = str(error)
         self._say(f"its data stays as the new version has left it, since {cause}")
-        self._say(f"to take the data back: rosterctl restore-snapshot {copy.number}{self._naming(lock.host)}")
+        self._say(f"to take the data back, run `rosterctl restore-snapshot {copy.number}{self._naming(lock.host)}`")
 
     def _take_on(self, lock: Lock) -> None:
         containers = self._containers_on(lock.host)
@@ -104,11 +105,23 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
         if (state := states.get(lock.host.name)) is None:
             continue
         sources = {source for site in sites for source in snapshot_checks.planned_sources(plan.wanted, site, state)}
+        _require_no_job(lock.host, plan.wanted.project.name, sources)
         try:
             if sources:
                 lock.snapshots("measure", sources=sorted(sources - missing_on(lock.host, sources)))
         except CopyFailed as error:
             raise Refused(str(error)) from None
+
+
+def _require_no_job(host: Host, project: str, sources: Collection[str]) -> None:
+    """A plan does not see the containers of `run`."""
+    listed = map(neighbour_in, host.engine.api.containers(all=False))
+    jobs = (container for container in listed if container.labels.get(ONE_OFF) == "True")
+    if writers := snapshot_checks.writers(project, jobs, sources):
+        raise Refused(
+            f"a snapshot could take back what {writers[0].name} on {host.name} writes: "
+            f"wait for its end, or run {docker_on(host.url, 'stop', writers[0].name)}"
+        )
 
 
 def missing_on(host: Host, sources: Collection[str]) -> set[str]:

@@ -98,6 +98,17 @@ def test_run_is_refused_where_it_could_harm_or_miss_the_data(world):
     assert run(world, "web").host.name == "web2"
 
 
+def test_run_writes_nothing_that_a_snapshot_could_take_back(world):
+    world.services["web"] |= {"volumes": [volume("media", "/media")], "x-rosterd": {"snapshot": True}}
+    world.deploy()
+    assert run(world, "web").release == 1
+    world.rebuild()
+    world.deploy(outcome=Outcome.UNFINISHED)
+    assert run(world, "worker").release == 1
+    with pytest.raises(Refused, match="snapshot"):
+        run(world, "web")
+
+
 def test_ps_has_the_kind_release_state_and_restarts(world):
     world.deploy()
     world.run("web1", "stray", status="restarting", exit_code=3, restarts=7, health="unhealthy")

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from rosterd_ctl.remote.running import folder_of, lock_of
+from rosterd_ctl.remote.running import ONE_OFF, folder_of, lock_of
 from rosterd_node.registrar import copier, guard
 from rosterd_node.registrar.snapshots import FOLDER, RESTORING
 from tests.simulation.releases.balancer import Balancer
@@ -87,6 +87,17 @@ def assert_old_runs_on(world, *data):
 def test_a_release_that_fails_unvisited_is_undone_with_its_data(world):
     assert world.deploy().exit_code == 1
     assert_old_runs_on(world, "app1")
+
+
+def test_no_snapshot_is_taken_while_a_job_may_write(world):
+    docker = world.web1.docker
+    (site,) = docker.running("web")
+    job = docker.add(
+        "job", site.image["Id"], labels=site.labels | {ONE_OFF: "True"}, mounts=site.mounts, status="running"
+    )
+    assert world.deploy().exit_code == 2
+    job.end(0)
+    assert world.deploy().exit_code == 1
 
 
 def test_a_restart_pushes_no_snapshot_out(world):
