@@ -40,9 +40,11 @@ class Invocation:
         if command not in _OF_PROJECT or not {"-p", "-f", "--env-file"}.isdisjoint(arguments):
             return advised[0]
         words = ["rosterctl", *self.options]
-        # For `exec`, --on picks one of the hosts. A deploy would take the project off all others.
-        keeps_hosts = command not in _PLACING or self.command in _PLACING
-        if keeps_hosts and "--on" not in arguments:
+        if command in _PLACING and self.command not in _PLACING:
+            # A release needs files and hosts that `exec` or `down` did not get. With fewer, it would do harm.
+            if self.options:
+                words.append("YOUR-DEPLOY-OPTIONS")
+        elif "--on" not in arguments:
             words += (f"--on={host}" for host in self.hosts)
         return f"`{shlex.join(words)} {advised[1]}`"
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from rosterd_ctl.cli.options import Command, chosen_project, project_options
+from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name
 from rosterd_ctl.daily import listing, one_off
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout
@@ -61,7 +61,9 @@ def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
 
     The exit code is 1 if a host does not respond.
     """
-    if not listing.show_containers(Checkout(chosen_project()).targets(), services, as_json=as_json or form == "json"):
+    if not listing.show_containers(
+        Checkout(chosen_project()).kept_targets(), services, as_json=as_json or form == "json"
+    ):
         sys.exit(1)
 
 
@@ -76,7 +78,8 @@ def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
 
     Options go before SERVICE. The exit code is the command's.
     """
-    sys.exit(one_off.execute(Checkout(chosen_project()).targets(), _call(**call), index))
+    refuse_empty_name()
+    sys.exit(one_off.execute(Checkout(chosen_project()).kept_targets(), _call(**call), index))
 
 
 @click.command(params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
@@ -91,4 +94,5 @@ def run(*, entrypoint: str | None, **call: Any) -> None:  # noqa: ANN401
 
     The container gets no visitors. Options go before SERVICE. The exit code is the command's.
     """
-    sys.exit(one_off.run(Checkout(chosen_project()).targets(), _call(**call), entrypoint))
+    refuse_empty_name()
+    sys.exit(one_off.run(Checkout(chosen_project()).kept_targets(), _call(**call), entrypoint))

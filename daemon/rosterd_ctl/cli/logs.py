@@ -65,4 +65,4 @@ def logs(  # noqa: PLR0913  one for each option
     choice = Choice(services, since=since or "", until=until or "", release=release)
     choice = replace(choice, tail=_tail(tail, choice))
     with contextlib.suppress(KeyboardInterrupt):
-        show_logs(Checkout(chosen_project()).targets(), choice, follow=follow, timestamps=timestamps)
+        show_logs(Checkout(chosen_project()).kept_targets(), choice, follow=follow, timestamps=timestamps)

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from rosterd_ctl import operate
-from rosterd_ctl.cli.options import Command, chosen_project, project_options, yes_option
+from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name, yes_option
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.release import commands as release
@@ -114,7 +114,10 @@ def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool,
     They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
     it is named, and keeps its container. No migration runs.
     """
-    release.restart(chosen_project(), services, Options(Judging(**judging), dry_run, yes), with_dependents=not no_deps)
+    refuse_empty_name()
+    release.restart(
+        Checkout(chosen_project()), services, Options(Judging(**judging), dry_run, yes), with_dependents=not no_deps
+    )
 
 
 @click.command(params=project_options("-f", "--file"))

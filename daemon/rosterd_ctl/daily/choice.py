@@ -10,6 +10,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Document, Kind, Service
 from rosterd_ctl.release.checks import require_data
 from rosterd_ctl.release.definitions import Definitions
+from rosterd_ctl.release.drift import refuse_partly_down
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.placement import as_placed
 from rosterd_ctl.remote.running import Container, HostState
@@ -130,6 +131,7 @@ def one_off(
     project = history.current
     if project is None or not any(host.containers for host in hosts):
         raise Refused(_NOTHING_RUNS)
+    refuse_partly_down(hosts, history)
     require_known(name, project.services)
     service = project.services[name]
     if service.kind is Kind.DATA:

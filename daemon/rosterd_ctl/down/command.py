@@ -49,7 +49,7 @@ class Options:
 
 
 def take_down(checkout: Checkout, options: Options) -> None:
-    targets = checkout.targets()
+    targets = checkout.kept_targets()
     if options.confirmed_name is not None:
         _require_name(targets.project, options.confirmed_name)
     with contextlib.ExitStack() as stack:

@@ -65,6 +65,9 @@ def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
         stores = [KeptLogs(host, window, targets.project) for host, window in windows.items()]
         history = newest(store.history() for store in stores)
         choice.require_release(history)
+        for name, url in history.layout.urls.items():
+            if url not in targets.urls and all(host.name != name for host in hosts):
+                say(f"note: the project has logs on {name} too: add --on {url}")
         live = [(host, container) for host, container in live if choice.has_life(_life_of(container), history)]
         lives, lines = [_life_of(container) for _, container in live], []
         present = {container.id for _, container in live}  # a removal may have failed after its log was kept

@@ -94,6 +94,15 @@ class Checkout:
                     return targets
             raise
 
+    def kept_targets(self) -> Targets:
+        """For a command on what the hosts keep, which a broken Compose file must not block."""
+        try:
+            return self.targets()
+        except Refused as error:
+            if self._selection.name and self._selection.hosts:
+                return Targets(self._selection.name, self._selection.hosts)
+            raise Refused(f"{error}\nTo go on without the Compose file, give -p NAME and --on HOST") from None
+
     def read(self) -> tuple[Targets, Document, Document]:
         """Return the targets, the resolved file, and the same with its paths as they were written."""
         if not self.has_project:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Selection, Targets
+from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Targets
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.plan import Request
@@ -47,14 +47,8 @@ def rollback(checkout: Checkout, number: int | None, options: Options) -> None:
         _releaser(checkout, checkout.targets(), options, stack).roll_back(number)
 
 
-def restart(selection: Selection, named: Sequence[str], options: Options, *, with_dependents: bool) -> None:
-    checkout = Checkout(selection)
-    try:
-        targets = checkout.targets()
-    except Refused as error:
-        if not (selection.name and selection.hosts):
-            raise Refused(f"{error}\nTo restart without the Compose file, give -p NAME and --on HOST") from None
-        targets = Targets(selection.name, selection.hosts)
+def restart(checkout: Checkout, named: Sequence[str], options: Options, *, with_dependents: bool) -> None:
+    targets = checkout.kept_targets()
     with contextlib.ExitStack() as stack:
         _releaser(checkout, targets, options, stack).restart(named, with_dependents=with_dependents)
 

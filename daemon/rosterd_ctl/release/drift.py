@@ -3,20 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from typing import Final
 
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.history import History
 from rosterd_ctl.remote.running import Container, HostState
+
+_PARTLY_DOWN: Final = (
+    "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` then starts it again"
+)
 
 
 def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
     if _was_taken_down(hosts, history) and not any(host.containers for host in hosts):
         return
     differences = list(_differences(hosts, history, skipped))
-    yield from differences
     if differences and _was_taken_down(hosts, history):
-        yield "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` starts it again"
+        yield _PARTLY_DOWN
+    yield from differences
+
+
+def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
+    """A nightly restart or job must not bring back a part of what `down` was to remove."""
+    if _was_taken_down(hosts, history):
+        raise Refused(_PARTLY_DOWN)
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:

@@ -9,7 +9,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.release.continuity import continued, predates_details
 from rosterd_ctl.release.definitions import Definitions
-from rosterd_ctl.release.drift import drift
+from rosterd_ctl.release.drift import drift, refuse_partly_down
 from rosterd_ctl.release.history import History
 from rosterd_ctl.release.placement import Placement, as_placed
 from rosterd_ctl.release.plan import Action, Plan, Planner, Request
@@ -25,6 +25,7 @@ def restart_request(
         raise Refused("the project has no kept release on these hosts: run `rosterctl deploy`")
     if not any(host.containers for host in hosts):  # a nightly restart must not undo `rosterctl down`
         raise Refused(f"{project.name} has no containers: `rosterctl deploy` starts it")
+    refuse_partly_down(hosts, history)
     for name in named:
         _require_restartable(name, project, history)
     usual = [service for service in project.services.values() if _is_usual(service, hosts, history)]

@@ -68,6 +68,8 @@ class Snapshot:
         sources = snapshot_checks.sources_of(mount for part in new + unchanged_apps for mount in part.mounts.values())
         if not sources:
             return
+        if jobs := _writing_jobs(lock.host, self._project, sources):  # it has started together with the release
+            self._why_spent = f"{jobs[0].name} may have written to it"
         label = Label(self._site, BEFORE_RELEASE, last_release(containers, self._site))
         with stopped(lock, self._site, unchanged_apps):
             *_, copy = lock.snapshots("take", sources=sources, label=asdict(label))
@@ -113,11 +115,15 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
             raise Refused(str(error)) from None
 
 
-def _require_no_job(host: Host, project: str, sources: Collection[str]) -> None:
+def _writing_jobs(host: Host, project: str, sources: Collection[str]) -> list[Container]:
     """A plan does not see the containers of `run`."""
     listed = map(neighbour_in, host.engine.api.containers(all=False))
     jobs = (container for container in listed if container.labels.get(ONE_OFF) == "True")
-    if writers := snapshot_checks.writers(project, jobs, sources):
+    return snapshot_checks.writers(project, jobs, sources)
+
+
+def _require_no_job(host: Host, project: str, sources: Collection[str]) -> None:
+    if writers := _writing_jobs(host, project, sources):
         raise Refused(
             f"a snapshot could take back what {writers[0].name} on {host.name} writes: "
             f"wait for its end, or run {docker_on(host.url, 'stop', writers[0].name)}"

@@ -9,6 +9,7 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
 from rosterd_ctl.cli import app
+from rosterd_ctl.daily.choice import one_off
 from rosterd_ctl.down.belongings import Inventory, data_of, networks_of
 from rosterd_ctl.down.plan import as_down, waves
 from rosterd_ctl.down.presence import Presence
@@ -17,6 +18,7 @@ from rosterd_ctl.project.model import Mount, Project, Storage
 from rosterd_ctl.release.drift import drift
 from rosterd_ctl.release.history import History, Outcome, Release
 from rosterd_ctl.release.ledger import Data, Ledger, merged
+from rosterd_ctl.release.restart import restart_request
 from rosterd_ctl.remote.balancer_views import View
 from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, folder_of, lock_of
 from rosterd_node.hosts import listing
@@ -90,6 +92,16 @@ def test_a_project_has_no_drift_only_while_it_is_wholly_down(world):
     assert [drifts_without("web1"), drifts_without("web2")] == [True, False]
     world.deploy()
     assert [drifts_without("web1"), drifts_without("web2")] == [True, True]
+
+
+def test_no_restart_or_job_undoes_an_incomplete_down(world):
+    world.deploy()
+    world.change("web1", containers=(), down_after=1)
+    hosts = list(world.hosts.values())
+    with pytest.raises(Refused, match="partly down"):
+        restart_request((), hosts, world.history, with_dependents=True)
+    with pytest.raises(Refused, match="partly down"):
+        one_off("web", hosts, world.history, (), has_command=True)
 
 
 def test_only_volumes_that_the_project_has_created_are_deleted():
@@ -178,6 +190,7 @@ def test_the_drain_awaits_the_requests_of_this_project_alone(state, sessions, in
     assert Presence("shop", ["web1"]).is_busy_in(View(status, members)) is is_busy
 
 
-def test_unset_name_of_a_preview_does_not_mean_production(tmp_path):
+@pytest.mark.parametrize("command", ["down --yes", "restart", "exec db sh", "run web sh"])
+def test_unset_name_of_a_preview_does_not_mean_production(tmp_path, command):
     with pytest.raises(Refused, match="-p is empty"):
-        app(["-p", "", "down", "--yes", f"--on=unix://{tmp_path}/none"], standalone_mode=False)
+        app(["-p", "", f"--on=unix://{tmp_path}/none", *command.split()], standalone_mode=False)
