@@ -46,7 +46,9 @@ def test_other_projects_return_after_the_key_is_lost_and_stay_during_a_rotation(
     shop("docker compose up -d balancer registrar")
     host.run("cd blog; docker compose up -d --scale web=2")
     until(lambda: len(answering()) == 2, "both containers to answer", every_s=0.5)
-    shop("docker compose exec -T balancer rosterd drain blog-web-2")
+    # A server can answer before the daemon sees it up, and until then the other one counts as the last.
+    drain = "docker exec shop-balancer-1 rosterd drain blog-web-2"
+    until(lambda: host.attempt(drain).returncode == 0, "the drain to be accepted", every_s=0.5)
 
     shop("docker compose down -v --timeout 1 || true")  # older versions fail at the network, which is in use
     shop("docker compose up -d balancer registrar")
