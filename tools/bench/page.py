@@ -100,7 +100,7 @@ COMPARISONS: Final = (
             ("a join among 10,000 members, p99", "scale_10000", "join_p99_s"),
             ("a join among 10,000 with the proxy slowed down", "scale_slowed", "join_p50_s"),
             ("a join among 10,000 with the proxy slowed down, p99", "scale_slowed", "join_p99_s"),
-            ("500 joins at once among 10,000", "scale_10000", "burst_join_s"),
+            ("500 joins at once among 10,000", "wave", "p50_s"),
             ("the same if every change is a reload", "wave", "reload_p50_s"),
             ("500 leaves at once among 10,000", "scale_10000", "burst_leave_s"),
             ("a restart of the daemon with 10,000 members", "scale_10000", "restart_s"),
