@@ -165,13 +165,15 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.new && mv ~/shop.new ~/shop.sql)",
         "rosterctl deploy --new-data db",
         "rosterctl exec db psql -U postgres <~/shop.sql",
-        "rosterctl maint --service shop.example.org",
         (
-            "grep -q 'dump complete' ~/shop.sql && rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
-            "-c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - <~/shop.sql"
+            "grep -q 'dump complete' ~/shop.sql "
+            "  && rosterctl maint --service shop.example.org "
+            "  && rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
+            "-c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - <~/shop.sql "
+            "  && rosterctl run migrate "
+            "  && rosterctl ready --service shop.example.org "
+            "  || { echo 'FAILED: the dump is not whole, or a step above has failed'; false; }"
         ),
-        "rosterctl run migrate",
-        "rosterctl ready --service shop.example.org",
         "rosterctl exec web sh",
         "rosterctl run web ./manage.py createsuperuser",
         "rosterctl restart",
