@@ -43,7 +43,7 @@ class Invocation:
         if command in _PLACING and self.command not in _PLACING:
             # A release needs files and hosts that `exec` or `down` did not get. With fewer, it would do harm.
             if self.options:
-                words.append("YOUR-DEPLOY-OPTIONS")
+                return f"`{shlex.join(words)} {advised[1]} YOUR-DEPLOY-OPTIONS`"
         elif "--on" not in arguments:
             words += (f"--on={host}" for host in self.hosts)
         return f"`{shlex.join(words)} {advised[1]}`"

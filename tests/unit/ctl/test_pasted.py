@@ -10,7 +10,7 @@ from rosterd_ctl.pasted import Invocation
     [
         ("run", "exec db sh", "-p pr7 --on=ssh://web1 exec db sh"),
         ("deploy", "rollback", "-p pr7 --on=ssh://web1 rollback"),
-        ("exec", "deploy", "-p pr7 YOUR-DEPLOY-OPTIONS deploy"),
+        ("exec", "deploy", "-p pr7 deploy YOUR-DEPLOY-OPTIONS"),
         ("deploy", "restore-snapshot 2 --on web2", "-p pr7 restore-snapshot 2 --on web2"),
         ("deploy", "setup", "setup"),
         ("deploy", "down -p other", "down -p other"),
