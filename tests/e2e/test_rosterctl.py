@@ -142,6 +142,7 @@ def take_down(team, checkout):
     checkout.run("down --yes")
     assert not containers(team.web1, "shop") + containers(team.web2, "shop")
     assert team.lab.stranger.get(team.web1.address, SHOP).status == 404
+    assert json.loads(checkout.run("status --json"))["project"]["down"]
     assert "shop_db" in team.web1.docker("volume", "ls")
     checkout.run("down --volumes --yes --confirm shop")
     assert "shop_db" not in team.web1.docker("volume", "ls")

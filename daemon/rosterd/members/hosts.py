@@ -35,7 +35,8 @@ REMOVED: Final = "registrar.removed"
 DELETED: Final = "registrar.deleted"
 
 WHY_RETIRED: Final = (
-    "it is retired, since a deploy has replaced or undone it: `rosterctl deploy` in its project removes it"
+    "it is retired, since it was replaced, undone or taken down: `rosterctl deploy` in its project removes it. "
+    "To finish a `rosterctl down`, repeat that instead"
 )
 
 _HOST: Final = listing.HOST.encode()

@@ -24,6 +24,14 @@ class Presence:
                 if claim.get("places") and all(map(self._has_place, claim["places"])):
                     yield name
 
+    def configured_sites_in(self, view: View) -> Iterator[str]:
+        """Yield the services of the settings that only this project serves."""
+        own = {member["name"] for member in view.members if self._has_member(member)}
+        for service in view.status["services"]:
+            servers = {server["name"] for server in service["servers"]}
+            if service["source"] == "settings" and servers and servers <= own:
+                yield service["name"]
+
     def nodes_in(self, view: View) -> list[str]:
         """Return the containers that can be drained."""
         alive = (member for member in view.members if member["status"] == "alive" and self._has_member(member))

@@ -13,7 +13,6 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.remote.balancer import view_of
 from rosterd_ctl.remote.hosts import BALANCER, Host
-from rosterd_node import tags
 
 CLAIMS: Final = "/var/lib/rosterd/declared-services.json"
 DRAIN_S: Final = 60
@@ -39,10 +38,10 @@ class Sites:
     def drain(self) -> None:
         """It uses `maint`, since `drain` leaves the last servers of a site in the traffic."""
         views = in_parallel(view_of, self._balancers)
-        balancers = (member for member in views[0].members if member["role"] == tags.BALANCER)
-        failed = sorted({member["node"] for member in balancers if member["status"] == "failed"})
-        for name in failed:
+        for name in sorted(views[0].failed_balancers):
             say(f"warning: the balancer on {name} is down, and may keep the sites' names for a day")
+        for name in self._presence.configured_sites_in(views[0]):
+            say(f"note: {name} stays without servers, until you remove it from [[services]] in the settings")
         if nodes := sorted({node for view in views for node in self._presence.nodes_in(view)}):
             say(f"draining {', '.join(nodes)}, for up to {DRAIN_S} s")
             if complaint := self._tell("maint", "--force", *nodes):

@@ -109,4 +109,7 @@ def _require_services(lives: Sequence[Life], targets: Targets, choice: Choice) -
             f"these hosts have no log of {missing} for release {choice.release}: it did not run in that release, "
             "or its log is not kept. `rosterctl history` lists the releases"
         )
-    raise Refused(f"{missing} has no container on these hosts: `rosterctl deploy --dry-run` lists the services")
+    remedy = "`rosterctl ps` lists the containers"
+    if not choice.looks_back:
+        remedy += ", and --since includes the logs of removed ones"
+    raise Refused(f"{missing} has no container on these hosts: {remedy}")

@@ -17,7 +17,7 @@ from rosterd_ctl.jobs import meanwhile
 from rosterd_ctl.passing import calls, verdict
 from rosterd_ctl.passing.verdict import Findings
 from rosterd_ctl.project.checkout import Targets
-from rosterd_ctl.release.drift import drift, of_retired
+from rosterd_ctl.release.drift import PARTLY_DOWN, drift, is_down, of_retired
 from rosterd_ctl.release.survey import retired_on, returned_hosts, survey
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import Host, balancer_among, members, reachable
@@ -94,10 +94,11 @@ def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: c
     running = {container.name for state in seen.states for container in state.neighbours if container.is_running}
     if lock_of(project) in running:
         return replace(found, is_being_released=True)
-    hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
-    retired = [of_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger)]
-    problems = [*drift(seen.states, seen.history), *retired]
-    return replace(found, problems=[pasteable(problem) for problem in problems])
+    problems = list(drift(seen.states, seen.history))
+    if PARTLY_DOWN not in problems:  # otherwise `down` removes the retired containers
+        hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
+        problems += (of_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger))
+    return replace(found, problems=list(map(pasteable, problems)), is_down=is_down(seen.states, seen.history))
 
 
 def _exit_code_of(error: Exception) -> int:

@@ -19,6 +19,8 @@ class Findings:
     unreachable: Sequence[str] = ()
     problems: Sequence[str] = ()
     is_being_released: bool = False
+    is_down: bool = False
+    """After `rosterctl down`. That is intended, and so no problem."""
     failure_code: int = 0
     """The exit code of an error that has ended the survey."""
 
@@ -26,14 +28,18 @@ class Findings:
         return max(of_balancer, self.failure_code, int(bool(self.problems)))
 
     @property
-    def of_hosts(self) -> list[str]:
-        return [f"{url} cannot be asked" for url in self.unreachable]
+    def remarks(self) -> list[str]:
+        """What a verdict names, although it does not change the exit code."""
+        remarks = [f"{url} cannot be asked" for url in self.unreachable]
+        if self.is_down:
+            remarks.append(f"{self.project} has been taken down")
+        return remarks
 
 
 def as_check(line: str, of_balancer: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
     exit_code = found.exit_code(of_balancer)
-    own = [*found.of_hosts, *found.problems]
+    own = [*found.remarks, *found.problems]
     text = line.strip().removeprefix(f"{_WORDS.get(of_balancer)}: ") or "the balancer has printed no status"
     parts = [*own, f"the balancer: {text}"] if exit_code > of_balancer else [text, *own]
     return check_line(exit_code, "; ".join(parts)), exit_code
@@ -44,7 +50,7 @@ def check_line(exit_code: int, text: str) -> str:
 
 
 def headline(of_balancer: str, found: Findings) -> str:
-    parts = found.of_hosts
+    parts = found.remarks
     if count := len(found.problems):
         parts.append(f"{found.project} has {count} {'problem' if count == 1 else 'problems'}")
     if not parts:
@@ -54,7 +60,12 @@ def headline(of_balancer: str, found: Findings) -> str:
 
 def as_json(status: str, of_balancer: int, found: Findings) -> str:
     """Raises ValueError if the balancer has printed no whole status."""
-    project = {"name": found.project, "being_released": found.is_being_released, "problems": found.problems}
+    project = {
+        "name": found.project,
+        "being_released": found.is_being_released,
+        "down": found.is_down,
+        "problems": found.problems,
+    }
     added = {
         "ok": found.exit_code(of_balancer) == 0,
         "project": project if found.project else None,

@@ -11,24 +11,31 @@ from rosterd_ctl.project.model import Kind
 from rosterd_ctl.release.history import History
 from rosterd_ctl.remote.running import Container, HostState
 
-_PARTLY_DOWN: Final = (
+PARTLY_DOWN: Final = (
     "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` then starts it again"
 )
 
 
 def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
-    if _was_taken_down(hosts, history) and not any(host.containers for host in hosts):
+    if is_down(hosts, history):
         return
+    for host in hosts:
+        yield from _misplaced_data(host)
     differences = list(_differences(hosts, history, skipped))
     if differences and _was_taken_down(hosts, history):
-        yield _PARTLY_DOWN
-    yield from differences
+        yield PARTLY_DOWN  # the remedy of each difference would start the project
+    else:
+        yield from differences
+
+
+def is_down(hosts: Sequence[HostState], history: History) -> bool:
+    return _was_taken_down(hosts, history) and not any(host.containers for host in hosts)
 
 
 def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
     """A nightly restart or job must not bring back a part of what `down` was to remove."""
     if _was_taken_down(hosts, history):
-        raise Refused(_PARTLY_DOWN)
+        raise Refused(PARTLY_DOWN)
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
@@ -37,8 +44,6 @@ def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
 
 
 def _differences(hosts: Sequence[HostState], history: History, skipped: Collection[str]) -> Iterator[str]:
-    for host in hosts:
-        yield from _misplaced_data(host)
     if release := history.unfinished:
         yield f"release {release.number} by {release.person} is unfinished: if its run has died, run `rosterctl deploy`"
     elif history.current:

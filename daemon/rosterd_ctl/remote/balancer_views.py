@@ -26,6 +26,13 @@ class View:
         alive = (member["tags"] for member in self.members if member["status"] == "alive")
         return {tags[HOST] for tags in alive if HOST in tags and LIST_PORT in tags}
 
+    @property
+    def failed_balancers(self) -> set[str]:
+        """The names of their hosts. After a reboot, the earlier run is a failed member beside the new one."""
+        balancers = [member for member in self.members if member["role"] == BALANCER]
+        failed = {member["node"] for member in balancers if member["status"] == "failed"}
+        return failed - {member["node"] for member in balancers if member["status"] == "alive"}
+
     def rows_of(self, member: Document) -> Iterator[tuple[Document, Document]]:
         """Yield each service in which a member has a server, with that server."""
         for service in self.status["services"]:
@@ -106,7 +113,7 @@ def _problems(status: Document, member: Document, rows: Sequence[tuple[Document,
     """Yield why a container is not served in all of its sites, the cause before its effects."""
     name, tags = member["name"], member["tags"]
     if RETIRED in tags:
-        yield "it is retired, since a deploy has replaced or undone it"
+        yield "it is retired, since it was replaced, undone or taken down"
     if not rows and member["status"] != "alive":
         yield f"its host {tags[HOST]} does not respond"
     is_routed_by_settings = {service["source"] for service, _ in rows} == {"settings"}

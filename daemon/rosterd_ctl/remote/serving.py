@@ -46,5 +46,12 @@ class Serving:
         servers = (server for server in self.servers if server.service == service)
         return list(dict.fromkeys(url for server in servers for url in server.urls))
 
+    def why_closed(self, service: str) -> str:
+        """Return why no visitor reaches a service that a person has closed; empty for any other service."""
+        servers = [server for server in self.servers if server.service == service]
+        if any(server.served_by for server in servers):
+            return ""
+        return next((server.problem for server in servers if server.is_closed), "")
+
     def server(self, container_id: str) -> Server | None:
         return next((server for server in self.servers if server.id == container_id[:SHORT_ID]), None)

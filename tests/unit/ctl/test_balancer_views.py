@@ -81,6 +81,13 @@ def test_state_of_a_container(seen, expected):
     assert (server.id, server.host, server.service) == (ID, "web1", "app")
 
 
+@pytest.mark.parametrize(
+    ("case", "is_closed"), [("maintenance", True), ("drained", True), ("healthy", False), ("unhealthy", False)]
+)
+def test_only_a_closed_site_has_a_reason_for_it(case, is_closed):
+    assert bool(serving_in({"web1": CASES[case][0]}, {}, "shop", ()).why_closed("app")) is is_closed
+
+
 def test_ended_containers_and_other_projects_are_left_out():
     assert not serving_in({"web1": view(RUNNING.after({}))}, {}, "shop", ()).servers
     assert not serving_in({"web1": view()}, {}, "sho", ()).servers
@@ -113,3 +120,9 @@ def test_every_balancer_has_to_vouch_for_a_hold():
     assert "web2" in doubt_of_hold({"web1": held}, "shop/app")
     for deploys in ([], [{"name": "shop/app"}], [{"name": "shop/app", "unvisited": False}]):
         assert "web2" in doubt_of_hold({"web1": held, "web2": view(deploys=deploys)}, "shop/app")
+
+
+@pytest.mark.parametrize(("runs", "failed"), [(["failed"], {"web2"}), (["failed", "alive"], set()), (["left"], set())])
+def test_a_balancer_has_failed_only_until_it_runs_again(runs, failed):
+    members = (record(f"web2-{status}", "10.0.0.2", status, role="balancer", node="web2") for status in runs)
+    assert View({}, members_answer(report(*members))["members"]).failed_balancers == failed

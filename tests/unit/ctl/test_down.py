@@ -94,6 +94,13 @@ def test_a_project_has_no_drift_only_while_it_is_wholly_down(world):
     assert [drifts_without("web1"), drifts_without("web2")] == [True, True]
 
 
+def test_an_incomplete_down_is_one_problem(world):
+    world.deploy()
+    world.change("web1", containers=(), down_after=1)
+    (problem,) = drift(list(world.hosts.values()), world.history)
+    assert "`rosterctl down`" in problem
+
+
 def test_no_restart_or_job_undoes_an_incomplete_down(world):
     world.deploy()
     world.change("web1", containers=(), down_after=1)
@@ -188,6 +195,17 @@ def test_the_drain_awaits_the_requests_of_this_project_alone(state, sessions, in
     old_worker = {"sessions": 1, "oldest_sessions": [{"server": in_old_worker}]}
     status = {"services": [{"servers": servers}], "haproxy": {"old_workers": [old_worker]}}
     assert Presence("shop", ["web1"]).is_busy_in(View(status, members)) is is_busy
+
+
+def test_a_service_of_the_settings_is_named_if_it_loses_all_servers():
+    members = [{"name": "shop", "tags": {listing.HOST: "web1", listing.COMPOSE: "shop/web"}}]
+    services = [
+        {"name": "own", "source": "settings", "servers": [{"name": "shop"}]},
+        {"name": "shared", "source": "settings", "servers": [{"name": "shop"}, {"name": "blog"}]},
+        {"name": "empty", "source": "settings", "servers": []},
+        {"name": "labelled", "source": "declared", "servers": [{"name": "shop"}]},
+    ]
+    assert list(Presence("shop", ["web1"]).configured_sites_in(View({"services": services}, members))) == ["own"]
 
 
 @pytest.mark.parametrize("command", ["down --yes", "restart", "exec db sh", "run web sh"])

@@ -34,6 +34,14 @@ def test_check_has_one_verdict_which_is_that_of_its_exit_code(found, exit_codes)
         assert all(text in line for text in ("two lines", *found.problems, *found.unreachable))
 
 
+def test_every_form_names_a_project_that_is_down_and_none_fails_for_it():
+    found = Findings("shop", is_down=True)
+    line, exit_code = verdict.as_check("OK: in sync", 0, found)
+    assert ("shop" in line, exit_code) == (True, 0)
+    assert "shop" in verdict.headline("in sync", found)
+    assert json.loads(verdict.as_json("{}", 0, found))["project"]["down"]
+
+
 def test_check_has_a_verdict_without_any_host(tmp_path):
     command = [sys.executable, "-m", "rosterd_ctl", "status", "--check", "--on", f"unix://{tmp_path}/none"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
