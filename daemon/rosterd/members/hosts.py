@@ -36,7 +36,7 @@ DELETED: Final = "registrar.deleted"
 
 WHY_RETIRED: Final = (
     "it is retired, since it was replaced, undone or taken down: `rosterctl deploy` in its project removes it. "
-    "To finish a `rosterctl down`, repeat that instead"
+    "If you were taking the project down, repeat that command instead"
 )
 
 _HOST: Final = listing.HOST.encode()

@@ -98,7 +98,9 @@ def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: c
     if PARTLY_DOWN not in problems:  # otherwise `down` removes the retired containers
         hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
         problems += (of_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger))
-    return replace(found, problems=list(map(pasteable, problems)), is_down=is_down(seen.states, seen.history))
+    return replace(
+        found, problems=list(map(pasteable, problems)), is_down_where_seen=is_down(seen.states, seen.history)
+    )
 
 
 def _exit_code_of(error: Exception) -> int:

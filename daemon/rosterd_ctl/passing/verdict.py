@@ -19,13 +19,17 @@ class Findings:
     unreachable: Sequence[str] = ()
     problems: Sequence[str] = ()
     is_being_released: bool = False
-    is_down: bool = False
-    """After `rosterctl down`. That is intended, and so no problem."""
+    is_down_where_seen: bool = False
     failure_code: int = 0
     """The exit code of an error that has ended the survey."""
 
     def exit_code(self, of_balancer: int) -> int:
         return max(of_balancer, self.failure_code, int(bool(self.problems)))
+
+    @property
+    def is_down(self) -> bool:
+        """True after a whole `rosterctl down`. A host that cannot be asked may still run workers."""
+        return self.is_down_where_seen and not self.unreachable and not self.problems
 
     @property
     def remarks(self) -> list[str]:

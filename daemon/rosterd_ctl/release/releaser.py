@@ -340,7 +340,7 @@ def _report(release: Release, plan: Plan, ending: Ending, duration_s: float) -> 
             if ending.look and (urls := ending.look.serving.urls_of(site.name)):
                 say(f"{site.name}: {' '.join(urls)}")
             if ending.look and (cause := ending.look.serving.why_closed(site.name)):
-                say(f"note: {site.name} is closed to visitors, since {cause}")
+                say(f"note: {site.name}: {cause}")
         without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
         say(f"done: {title}{without} in {duration_s:.0f} s")
         return

@@ -47,7 +47,7 @@ class Serving:
         return list(dict.fromkeys(url for server in servers for url in server.urls))
 
     def why_closed(self, service: str) -> str:
-        """Return why no visitor reaches a service that a person has closed; empty for any other service."""
+        """Return the drain or maintenance of a service that has no ready server; empty for any other service."""
         servers = [server for server in self.servers if server.service == service]
         if any(server.served_by for server in servers):
             return ""

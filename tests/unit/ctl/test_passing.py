@@ -35,11 +35,17 @@ def test_check_has_one_verdict_which_is_that_of_its_exit_code(found, exit_codes)
 
 
 def test_every_form_names_a_project_that_is_down_and_none_fails_for_it():
-    found = Findings("shop", is_down=True)
+    found = Findings("shop", is_down_where_seen=True)
     line, exit_code = verdict.as_check("OK: in sync", 0, found)
     assert ("shop" in line, exit_code) == (True, 0)
     assert "shop" in verdict.headline("in sync", found)
     assert json.loads(verdict.as_json("{}", 0, found))["project"]["down"]
+
+
+@pytest.mark.parametrize("doubt", [{"unreachable": ["ssh://web2"]}, {"problems": ["a retired container runs"]}])
+def test_a_project_is_not_down_while_a_part_may_run(doubt):
+    found = Findings("shop", is_down_where_seen=True, **doubt)
+    assert not json.loads(verdict.as_json("{}", 0, found))["project"]["down"]
 
 
 def test_check_has_a_verdict_without_any_host(tmp_path):
