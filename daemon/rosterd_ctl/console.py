@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 import click
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.pasted import Invocation
+from rosterd_ctl.hints import Invocation
 
 _INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _FIRST_PROGRESS_S = 3.0

@@ -9,18 +9,18 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd_ctl.planning.plan import Action, Request, plan_of
+from rosterd_ctl.planning.restart import RestartPlanner, restart_request
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.history import Outcome
-from rosterd_ctl.release.plan import Action, Request, plan_of
-from rosterd_ctl.release.restart import RestartPlanner, restart_request
-from rosterd_ctl.release.stored import history_in, text_of
-from rosterd_ctl.release.survey import survey
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import member_at
 from rosterd_ctl.remote.running import DETAILS, DIGEST
+from rosterd_ctl.state.history import Outcome
+from rosterd_ctl.state.history_format import history_in, text_of
+from rosterd_ctl.state.survey import survey
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, frozen_engine
 from tests.compat.releases import PRESENT, SIXTH
 

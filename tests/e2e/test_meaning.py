@@ -12,16 +12,16 @@ import pytest
 import yaml
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.plan import Request, plan_of
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.history import History, Outcome, Release
-from rosterd_ctl.release.plan import Request, plan_of
-from rosterd_ctl.release.reading import project_for
-from rosterd_ctl.release.supplies import Supplies
-from rosterd_ctl.release.survey import survey
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.state.history import History, Outcome, Release
+from rosterd_ctl.state.survey import survey
+from rosterd_ctl.transfer.artifacts import Supplies
+from rosterd_ctl.transfer.resolve import project_for
 from testbed.containers.hosts import run
 from testbed.containers.lab import needs_lab, open_lab
 from testbed.containers.programs import oldest_compose

@@ -13,7 +13,7 @@ import pytest
 
 from rosterd import cli as daemon_cli
 from rosterd_ctl import cli as ctl_cli
-from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
 from rosterd_node import advice
 from rosterd_node.setups import Setup
 

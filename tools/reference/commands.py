@@ -10,7 +10,7 @@ import click
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import app
 from rosterd_ctl.cli.borrowed_help import described, usage_of_script
-from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
 from tools.reference.tables import as_code, table
 
 PAGE: Final = """\

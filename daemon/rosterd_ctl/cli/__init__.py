@@ -7,9 +7,9 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.cli import containers, down, hosts, logs, passed_on, releases
+from rosterd_ctl.cli import containers, down, hosts, logs, passthrough, releases
 from rosterd_ctl.cli.options import project_options
-from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
 from rosterd_ctl.console import interrupt_on_signals, say
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.output import check_writes
@@ -29,7 +29,7 @@ COMMANDS: Final = (
     releases.snapshots,
     releases.restore_snapshot,
     hosts.passwd,
-    *passed_on.COMMANDS,
+    *passthrough.COMMANDS,
 )
 
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 import click
 
 from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name
-from rosterd_ctl.daily import listing, one_off
+from rosterd_ctl.commands import exec_and_run
+from rosterd_ctl.commands.ps import show_containers
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout
 
@@ -39,7 +40,7 @@ def _call(
     no_tty: bool,
     tty: bool,
     **of_docker: str | bool | None,
-) -> one_off.Call:
+) -> exec_and_run.Call:
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
     if tty and not has_terminal:
@@ -48,7 +49,7 @@ def _call(
     options += (f"--{name}" if value is True else f"--{name}={value}" for name, value in of_docker.items() if value)
     if command and command[0] == "--":
         command = command[1:]
-    return one_off.Call(service, command, options, has_terminal, chosen_project().hosts)
+    return exec_and_run.Call(service, command, options, has_terminal, chosen_project().hosts)
 
 
 @click.command(params=project_options("-f", "--file"))
@@ -61,9 +62,7 @@ def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
 
     The exit code is 1 if a host does not respond.
     """
-    if not listing.show_containers(
-        Checkout(chosen_project()).kept_targets(), services, as_json=as_json or form == "json"
-    ):
+    if not show_containers(Checkout(chosen_project()).kept_targets(), services, as_json=as_json or form == "json"):
         sys.exit(1)
 
 
@@ -79,7 +78,7 @@ def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
     Options go before SERVICE. The exit code is the command's.
     """
     refuse_empty_name()
-    sys.exit(one_off.execute(Checkout(chosen_project()).kept_targets(), _call(**call), index))
+    sys.exit(exec_and_run.execute(Checkout(chosen_project()).kept_targets(), _call(**call), index))
 
 
 @click.command(params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
@@ -95,4 +94,4 @@ def run(*, entrypoint: str | None, **call: Any) -> None:  # noqa: ANN401
     The container gets no visitors. Options go before SERVICE. The exit code is the command's.
     """
     refuse_empty_name()
-    sys.exit(one_off.run(Checkout(chosen_project()).kept_targets(), _call(**call), entrypoint))
+    sys.exit(exec_and_run.run(Checkout(chosen_project()).kept_targets(), _call(**call), entrypoint))

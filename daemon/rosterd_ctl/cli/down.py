@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from rosterd_ctl.cli.options import chosen_project, project_options, refuse_empty_name, yes_option
-from rosterd_ctl.down.command import Options, take_down
+from rosterd_ctl.commands.down.command import Options, take_down
 from rosterd_ctl.project.checkout import Checkout
 
 

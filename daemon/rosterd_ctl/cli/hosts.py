@@ -7,9 +7,9 @@ from pathlib import Path
 
 import click
 
-from rosterd_ctl import operate
 from rosterd_ctl.cli.options import chosen_project, project_options, yes_option
 from rosterd_ctl.cluster import setup as cluster
+from rosterd_ctl.commands.passwd import set_password
 from rosterd_ctl.project.checkout import Checkout
 
 
@@ -41,4 +41,4 @@ def passwd(*, file: Path, user: str, yes: bool) -> None:
 
     FILE is in the folder rosterd/, such as rosterd/users.
     """
-    operate.set_password(Checkout(chosen_project()), file, user, yes=yes)
+    set_password(Checkout(chosen_project()), file, user, yes=yes)

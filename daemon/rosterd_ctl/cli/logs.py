@@ -11,9 +11,9 @@ from typing import Final
 import click
 
 from rosterd_ctl.cli.options import chosen_project, project_options
-from rosterd_ctl.logs.choice import Choice
-from rosterd_ctl.logs.show import OWN_CONTAINERS, show_logs
-from rosterd_ctl.logs.times import stamp_in
+from rosterd_ctl.commands.logs.choice import Choice
+from rosterd_ctl.commands.logs.show import OWN_CONTAINERS, show_logs
+from rosterd_ctl.commands.logs.times import stamp_in
 from rosterd_ctl.project.checkout import Checkout
 
 DEFAULT_TAIL: Final = 100

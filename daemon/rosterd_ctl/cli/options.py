@@ -10,7 +10,7 @@ import click
 
 from rosterd_ctl.console import advise_for
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.pasted import Invocation
+from rosterd_ctl.hints import Invocation
 from rosterd_ctl.project.checkout import Selection
 
 Command = Callable[..., None]

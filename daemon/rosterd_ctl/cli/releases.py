@@ -8,14 +8,14 @@ from typing import Any
 
 import click
 
-from rosterd_ctl import operate
+from rosterd_ctl.apply.switch import Judging
 from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name, yes_option
+from rosterd_ctl.commands import releases
+from rosterd_ctl.commands.history import show_history
+from rosterd_ctl.commands.releaser import Options
+from rosterd_ctl.commands.snapshots import restore, show
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout
-from rosterd_ctl.release import commands as release
-from rosterd_ctl.release import snapshot_commands
-from rosterd_ctl.release.releaser import Options
-from rosterd_ctl.release.switch import Judging
 from rosterd_node.route_syntax import check_path
 
 
@@ -77,11 +77,11 @@ def deploy(
     """
     options = Options(Judging(**judging), dry_run, yes, skip_init, new_data)
     if not options.judging.is_rollback:
-        release.deploy(Checkout(chosen_project()), services, options)
+        releases.deploy(Checkout(chosen_project()), services, options)
     elif services:
         raise Refused("a rollback is for the whole project: name no service")
     else:
-        release.rollback(Checkout(chosen_project()), None, options)
+        releases.rollback(Checkout(chosen_project()), None, options)
 
 
 @click.command(params=project_options("-f", "--file"))
@@ -101,7 +101,7 @@ def rollback(
     It runs no migration, and leaves the services with data alone.
     """
     options = Options(Judging(**judging, is_rollback=True), dry_run, yes, allows_new_data=new_data)
-    release.rollback(Checkout(chosen_project()), number, options)
+    releases.rollback(Checkout(chosen_project()), number, options)
 
 
 @click.command(params=project_options("-f", "--file"))
@@ -115,7 +115,7 @@ def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool,
     it is named, and keeps its container. No migration runs.
     """
     refuse_empty_name()
-    release.restart(
+    releases.restart(
         Checkout(chosen_project()), services, Options(Judging(**judging), dry_run, yes), with_dependents=not no_deps
     )
 
@@ -124,13 +124,13 @@ def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool,
 @click.option("--json", "as_json", is_flag=True, help="Print JSON")
 def history(*, as_json: bool) -> None:
     """List the project's releases."""
-    operate.show_history(Checkout(chosen_project()).targets(), as_json=as_json)
+    show_history(Checkout(chosen_project()).targets(), as_json=as_json)
 
 
 @click.command(params=project_options("-f", "--file"))
 def snapshots() -> None:
     """List the copies of the sites' data that x-rosterd.snapshot has made."""
-    snapshot_commands.show(Checkout(chosen_project()), chosen_project().hosts)
+    show(Checkout(chosen_project()), chosen_project().hosts)
 
 
 @click.command("restore-snapshot", params=project_options("-f", "--file"))
@@ -142,4 +142,4 @@ def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
 
     It names the snapshot's age, and asks. The replaced data becomes a snapshot too.
     """
-    snapshot_commands.restore(Checkout(chosen_project()), chosen_project().hosts, number, yes=yes, starts=not no_start)
+    restore(Checkout(chosen_project()), chosen_project().hosts, number, yes=yes, starts=not no_start)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.pasted import rosterctl_on
+from rosterd_ctl.hints import rosterctl_on
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from rosterd_ctl.cluster import own_images, settings
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.pasted import on_option
+from rosterd_ctl.hints import on_option
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
 from rosterd_node.setups import BY_ROSTERCTL

@@ -20,7 +20,7 @@ from rosterd_ctl.cluster import open_projects
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import say
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.pasted import rosterctl_on
+from rosterd_ctl.hints import rosterctl_on
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host

@@ -25,8 +25,8 @@ from requests.adapters import BaseAdapter
 from urllib3.exceptions import HTTPError
 
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import docker_on
 from rosterd_ctl.jobs import run
-from rosterd_ctl.pasted import docker_on
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.state.history import Outcome
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import (
     ANONYMOUS_VOLUME,

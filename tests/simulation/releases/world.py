@@ -8,19 +8,19 @@ from copy import deepcopy
 from dataclasses import dataclass
 from itertools import count
 
+from rosterd_ctl.commands.releaser import Options, Releaser
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.model import COMPLETED, Image
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.history import History, newest
-from rosterd_ctl.release.plan import Request
-from rosterd_ctl.release.releaser import Options, Releaser
-from rosterd_ctl.release.stored import history_in
 from rosterd_ctl.remote.engine import FAILURES, cause_of
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.images import fingerprint_of
 from rosterd_ctl.remote.running import folder_of
+from rosterd_ctl.state.history import History, newest
+from rosterd_ctl.state.history_format import history_in
 from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.guard import HISTORY
 from tests.simulation.releases.balancer import Balancer

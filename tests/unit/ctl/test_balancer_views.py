@@ -3,9 +3,9 @@
 import pytest
 
 from rosterd.members.hosts import HostList, with_containers
+from rosterd_ctl.apply.desired import Version, Wanted
+from rosterd_ctl.apply.verify import Look
 from rosterd_ctl.project.model import Kind
-from rosterd_ctl.release.goal import Version, Wanted
-from rosterd_ctl.release.last_look import Look
 from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
 from rosterd_ctl.remote.running import SERVICE, Container, HostState
 from testbed.members import record

@@ -9,18 +9,18 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
 from rosterd_ctl.cli import app
-from rosterd_ctl.daily.choice import one_off
-from rosterd_ctl.down.belongings import Inventory, data_of, networks_of
-from rosterd_ctl.down.plan import as_down, waves
-from rosterd_ctl.down.presence import Presence
+from rosterd_ctl.commands.down.plan import as_down, waves
+from rosterd_ctl.commands.down.presence import Presence
+from rosterd_ctl.commands.down.resources import Inventory, data_of, networks_of
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.one_off import one_off
+from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.project.model import Mount, Project, Storage
-from rosterd_ctl.release.drift import drift
-from rosterd_ctl.release.history import History, Outcome, Release
-from rosterd_ctl.release.ledger import Data, Ledger, merged
-from rosterd_ctl.release.restart import restart_request
 from rosterd_ctl.remote.balancer_views import View
 from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, folder_of, lock_of
+from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.history import History, Outcome, Release
+from rosterd_ctl.state.ledger import Data, Ledger, merged
 from rosterd_node.hosts import listing
 from tests.unit.ctl.world import World, volume
 

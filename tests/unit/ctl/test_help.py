@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import app
-from rosterd_ctl.cli.passed_on import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
 
 
 def help_of(words, flag="--help"):

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.release.history import History, Outcome, Release, newest
-from rosterd_ctl.release.ledger import ledger_in, text_of
+from rosterd_ctl.state.history import History, Outcome, Release, newest
+from rosterd_ctl.state.ledger import ledger_in, text_of
 
 SAMPLE = Path(__file__).with_name("ledger-0.6.0.json").read_bytes()
 

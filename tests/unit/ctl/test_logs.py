@@ -11,11 +11,11 @@ from click.testing import CliRunner
 from docker.errors import APIError
 
 from rosterd_ctl.cli.logs import logs
+from rosterd_ctl.commands.logs.choice import Choice
+from rosterd_ctl.commands.logs.lines import lines_in
+from rosterd_ctl.commands.logs.show import find_logs
+from rosterd_ctl.commands.logs.times import stamp_in, stamp_of
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.logs.choice import Choice
-from rosterd_ctl.logs.lines import lines_in
-from rosterd_ctl.logs.show import find_logs
-from rosterd_ctl.logs.times import stamp_in, stamp_of
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import folder_of

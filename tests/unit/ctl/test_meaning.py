@@ -5,11 +5,11 @@ from functools import partial
 
 import pytest
 
+from rosterd_ctl.planning.carry_over import as_private_as_released, has_been_open
+from rosterd_ctl.planning.local_paths import fixed_places
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.continuity import as_private_as_released, has_been_open
-from rosterd_ctl.release.local_paths import fixed_places
 from rosterd_ctl.remote.running import DETAILS
 from tests.unit.ctl.world import World, bind
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.daily.choice import enterable, fittest, one_off
-from rosterd_ctl.daily.listing import Entry
+from rosterd_ctl.commands.ps import Entry
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.planning.one_off import enterable, fittest, one_off
 from rosterd_ctl.remote.running import RELEASE
 from rosterd_ctl.remote.serving import Server, Serving
+from rosterd_ctl.state.history import Outcome
 from tests.unit.ctl.world import World, port, volume
 
 

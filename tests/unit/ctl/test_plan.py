@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.plan import Action
 from rosterd_ctl.project.model import Image, Mount, Port, Storage
-from rosterd_ctl.release.drift import drift
-from rosterd_ctl.release.history import RESTORABLE, Outcome
-from rosterd_ctl.release.plan import Action
-from rosterd_ctl.release.stored import history_in
 from rosterd_ctl.remote.running import CONFIG_HASH, Container
+from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.history import RESTORABLE, Outcome
+from rosterd_ctl.state.history_format import history_in
 from tests.unit.ctl.world import World, bind, port, volume
 
 RELEASE = ["migrate web1", "web web1 web2", "worker web1"]

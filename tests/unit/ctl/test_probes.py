@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rosterd_ctl.release.switch import Judging, Run
+from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, healthcheck_in
 from rosterd_node.registrar.containers import LIST_NOW

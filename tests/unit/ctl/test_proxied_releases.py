@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from rosterd_ctl.release.proxies import RELOAD_NGINX
+from rosterd_ctl.apply.proxies import RELOAD_NGINX
 from rosterd_ctl.remote.sockets import READ_TABLES, has_listener
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident, World

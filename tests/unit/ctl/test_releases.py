@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from rosterd_ctl.release.history import Outcome
+from rosterd_ctl.state.history import Outcome
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.sequences import violation
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World, site

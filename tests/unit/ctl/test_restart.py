@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from rosterd_ctl.release.history import RESTORABLE
+from rosterd_ctl.state.history import RESTORABLE
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, Accident, World
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.snapshot_checks import bypass, sources_of
 from rosterd_ctl.project.model import Mount, Storage
-from rosterd_ctl.release.snapshot_checks import bypass, sources_of
 from rosterd_ctl.remote.running import Container, folder_of, lock_of
 from tests.unit.ctl.world import World, bind, port, volume
 

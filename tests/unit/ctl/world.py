@@ -6,13 +6,13 @@ from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 
+from rosterd_ctl.planning.plan import Request, plan_of
 from rosterd_ctl.project.kinds import project_of
 from rosterd_ctl.project.model import COMPLETED, Image, Kind
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.release.history import History, Outcome, Release
-from rosterd_ctl.release.plan import Request, plan_of
-from rosterd_ctl.release.stored import history_in, text_of
 from rosterd_ctl.remote.running import SERVICE, Container, HostState
+from rosterd_ctl.state.history import History, Outcome, Release
+from rosterd_ctl.state.history_format import history_in, text_of
 
 
 def bind(source, target, *, read_only=False):

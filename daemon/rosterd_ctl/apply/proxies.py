@@ -1,0 +1,108 @@
+"""Has proxies find the new address of a service. nginx looks the name of an upstream up only at its start.
+
+This follows the containers and not the steps, so it is the same for a switch, an undo and a recovery.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from rosterd_ctl.apply.switch import Run
+from rosterd_ctl.console import say
+from rosterd_ctl.project.units import proxies_of
+from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import Container
+from rosterd_ctl.state.history import History
+from rosterd_node.registrar.swap import stop
+
+POLL_S: Final = 0.5
+RELOAD_NGINX: Final = ("sh", "-c", "kill -HUP $(grep -ls '^nginx: master' /proc/[0-9]*/cmdline | cut -d/ -f3)")
+"""`nginx -s reload` would need the options with which it was started."""
+
+_Start = tuple[str, float]
+"""A container may get another address at each start."""
+
+
+@contextlib.contextmanager
+def proxies_following(run: Run, history: History, *, is_recovery: bool = False) -> Iterator[None]:
+    """Meanwhile, watch the services of the unfinished release that have a proxy."""
+    release, pairs = history.releases[-1], set[tuple[str, str]]()
+    for project in filter(None, (history.current, release.project)):
+        for name in release.hosts.keys() & project.services.keys():
+            pairs.update((proxy, name) for proxy in proxies_of(project, project.services[name]))
+    followers = [_Follower(host, run.project, pairs, is_recovery=is_recovery) for host in run.hosts if pairs]
+    for follower in followers:
+        follower.follow()
+        follower.start()
+    try:
+        yield
+    finally:
+        for follower in followers:
+            follower.is_over.set()
+        for follower in followers:
+            follower.join()
+
+
+class _Follower(threading.Thread):
+    """`pairs` has the names of each proxy and its upstream. Between hosts, no address changes."""
+
+    def __init__(self, host: Host, project: str, pairs: Collection[tuple[str, str]], *, is_recovery: bool) -> None:
+        super().__init__(daemon=True)
+        self._host, self._project, self._pairs, self._is_recovery = host, project, sorted(pairs), is_recovery
+        self._known: dict[tuple[_Start, str], set[_Start]] = {}
+        self.is_over = threading.Event()
+
+    def run(self) -> None:
+        while not self.is_over.wait(POLL_S):
+            self.follow()
+        for failure in self.follow():
+            say(f"warning: {failure}")
+
+    def follow(self) -> list[str]:
+        """Return what has failed. The next call tries it again."""
+        failures = []
+        for proxy, upstream in self._pairs:
+            try:
+                for container in self._running(proxy):
+                    self._update(container, upstream)
+            except FAILURES as error:
+                failures.append(f"restart {proxy} on {self._host.name} if it misses {upstream}: {cause_of(error)}")
+        return failures
+
+    def _update(self, proxy: Container, upstream: str) -> None:
+        """A proxy is left alone while its addresses all work, which keeps it from a version that is on trial."""
+        running = self._running(upstream)
+        key, present = (_start_of(proxy), upstream), set(map(_start_of, running))
+        known = self._known.setdefault(key, self._known_at_first(proxy, running))
+        is_stale = not known or not known <= present
+        if present and is_stale:
+            self._reload(proxy, upstream)
+            self._known[key] = present
+
+    def _known_at_first(self, proxy: Container, running: Sequence[Container]) -> set[_Start]:
+        if self._is_recovery:  # nobody has watched since that run died
+            running = [container for container in running if container.started_at <= proxy.started_at]
+        return set(map(_start_of, running))
+
+    def _reload(self, proxy: Container, upstream: str) -> None:
+        engine, done = self._host.engine, "reloaded"
+        exit_code, _, _ = engine.execute(proxy.id, RELOAD_NGINX)
+        if exit_code:
+            if _start_of(proxy) not in map(_start_of, self._running(proxy.service)):  # the release has just stopped it
+                return
+            stop(engine.api, proxy.id)
+            engine.api.start(proxy.id)
+            done = "restarted"
+        say(f"{proxy.service}: {done} {proxy.name} on {self._host.name}, so that it finds {upstream}")
+
+    def _running(self, service: str) -> list[Container]:
+        containers = self._host.containers(self._project, service)
+        return [container for container in containers if container.status == "running"]
+
+
+def _start_of(container: Container) -> _Start:
+    return container.id, container.started_at

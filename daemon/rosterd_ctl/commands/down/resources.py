@@ -1,0 +1,166 @@
+"""Which networks, volumes and files of a host are a project's alone, and may be deleted. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from typing import Final
+
+from rosterd_ctl.project.model import Document, Project, Storage
+from rosterd_ctl.remote.running import PROJECT, Container, HostState, folder_of, lock_of
+from rosterd_ctl.state.history import History
+from rosterd_ctl.state.ledger import Ledger
+
+_ANONYMOUS: Final = re.compile(r"[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """What one host has."""
+
+    state: HostState
+    containers: Sequence[Container] = ()
+    """All of the project, with the retired ones and those of `run`."""
+    paths: Sequence[str] = ()
+    """The entries of the project's folder."""
+    images: Sequence[str] = ()
+    network_users: Mapping[str, str] = field(default_factory=dict)
+    """For each network, a container of another project that is attached to it."""
+    others: Mapping[str, tuple[History, Ledger]] = field(default_factory=dict)
+    """The records of the other projects."""
+
+
+class Sort(StrEnum):
+    NETWORK = "network"
+    VOLUME = "volume"
+    IMAGE = "image"
+    PATH = "path"
+
+
+@dataclass(frozen=True, slots=True)
+class Belonging:
+    host: str
+    sort: Sort
+    name: str
+    why_kept: str = ""
+
+
+def networks_of(project: str, inventory: Inventory, history: History) -> Iterator[Belonging]:
+    if not history.releases:
+        return
+    users = dict(inventory.network_users)
+    for other, (other_history, _) in inventory.others.items():
+        users.update((network["name"], f"the project {other}") for network in _networks_in(other_history))
+    external = {network["name"] for network in _networks_in(history) if network.get("external")}
+    for name, network in sorted(inventory.state.networks.items()):
+        if _creator_of(network) == project and name not in external:
+            why_kept = f"{users[name]} uses it" if name in users else ""
+            yield Belonging(inventory.state.name, Sort.NETWORK, name, why_kept)
+
+
+def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger) -> Iterator[Belonging]:
+    """Yield what `--volumes` deletes, and the data that it leaves."""
+    host, folder = inventory.state, folder_of(project)
+    users = dict(_foreign_uses(project, inventory))
+    anonymous = anonymous_volumes(inventory, history, ledger)
+    recorded = {source for data in ledger.data.get(host.name, {}).values() for source in data.sources.values()}
+    kept_devices = {}
+    for name, volume in sorted(host.volumes.items()):
+        why_kept = _why_not_own(project, volume, history, is_anonymous=name in anonymous)
+        why_kept = why_kept or _why_needed(name, users) or _why_needed(volume["Mountpoint"], users)
+        if name in anonymous | recorded or _creator_of(volume) == project:
+            yield Belonging(host.name, Sort.VOLUME, name, why_kept)
+        if why_kept and (device := (volume["Options"] or {}).get("device")):
+            kept_devices[device] = f"the volume {name}"
+    for image in inventory.images:
+        yield Belonging(host.name, Sort.IMAGE, image)
+    users |= kept_devices
+    for path in inventory.paths:
+        why_kept = f"{users[folder]} uses it" if folder in users else _why_needed(path, users)
+        yield Belonging(host.name, Sort.PATH, path, why_kept)
+    for path in sorted(recorded):
+        if path.startswith("/") and not path.startswith(f"{folder}/"):
+            yield Belonging(host.name, Sort.PATH, path, "it is outside the project's folder")
+
+
+def anonymous_volumes(inventory: Inventory, history: History, ledger: Ledger) -> set[str]:
+    """Docker does not label these with their project."""
+    host = inventory.state
+    uses = [(name, set(data.sources.values())) for name, data in ledger.data.get(host.name, {}).items()]
+    for container in inventory.containers:
+        mounted = {mount.source for mount in container.mounts.values()}
+        uses.append((container.service, mounted))
+    found, borrowed = set(ledger.anonymous_volumes.get(host.name, ())), set[str]()
+    for service, sources in uses:
+        found |= sources
+        if _borrows_from_stranger(service, history):
+            borrowed |= sources
+    return {name for name in found - borrowed if _ANONYMOUS.fullmatch(name) and name in host.volumes}
+
+
+def _borrows_from_stranger(service: str, history: History) -> bool:
+    project = history.project_with(service)
+    lenders = project.services[service].definition.get("volumes_from", ()) if project else ()
+    return any(lender.startswith("container:") for lender in lenders)
+
+
+def _why_not_own(project: str, volume: Document, history: History, *, is_anonymous: bool) -> str:
+    name = volume["Name"]
+    declared = [version.volumes[name] for version in _versions_in(history) if name in version.volumes]
+    if any(definition.get("external") for definition in declared):
+        return "it is external"
+    if volume["Driver"] != "local":
+        return f"other hosts may use it, through the driver {volume['Driver']}"
+    if is_anonymous:
+        return ""
+    if _creator_of(volume) != project:
+        return "this project has not created it"
+    # The label outlasts a history in which the volume was external.
+    if not declared and not _is_younger(volume, history):
+        return "no release has created it"
+    return ""
+
+
+def _is_younger(volume: Document, history: History) -> bool:
+    if not history.releases:
+        return False
+    return datetime.fromisoformat(volume["CreatedAt"]) >= datetime.fromisoformat(history.releases[0].time)
+
+
+def _why_needed(place: str, users: Mapping[str, str]) -> str:
+    """A mount of a folder above it does not count, since a monitoring agent has the whole disk."""
+    for source, user in users.items():
+        if f"{source}/".startswith(f"{place}/"):
+            return f"{user} uses it"
+    return ""
+
+
+def _foreign_uses(project: str, inventory: Inventory) -> Iterator[tuple[str, str]]:
+    """Yield each volume and path that something else needs, with its user."""
+    host = inventory.state
+    for container in host.neighbours:
+        if container.name != lock_of(project):
+            yield from ((mount.source, container.name) for mount in container.mounts.values())
+    for other, (history, ledger) in inventory.others.items():
+        sources = list(history.layout.paths.get(host.name, {}).values())
+        for data in ledger.data.get(host.name, {}).values():
+            sources += data.sources.values()
+        for release in history.releases:
+            for service in release.services.values():
+                sources += (mount.source for mount in service.mounts if mount.storage in (Storage.VOLUME, Storage.PATH))
+        yield from ((source, f"the project {other}") for source in sources)
+
+
+def _creator_of(described: Document) -> str | None:
+    return (described["Labels"] or {}).get(PROJECT)
+
+
+def _versions_in(history: History) -> list[Project]:
+    return [release.project for release in history.releases if release.project]
+
+
+def _networks_in(history: History) -> list[Document]:
+    return [network for version in _versions_in(history) for network in version.networks.values()]

@@ -1,0 +1,82 @@
+"""Takes a project's sites off the balancers. A command on one balancer reaches all of them, through the cluster."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from rosterd_ctl.commands.down.presence import Presence
+from rosterd_ctl.console import say
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.remote.balancer import view_of
+from rosterd_ctl.remote.hosts import BALANCER, Host
+
+CLAIMS: Final = "/var/lib/rosterd/declared-services.json"
+DRAIN_S: Final = 60
+GONE_WITHIN_S: Final = 45.0
+POLL_S: Final = 1.0
+
+
+class Sites:
+    """`balancers` are the hosts whose balancer responds; there is at least one."""
+
+    def __init__(self, presence: Presence, balancers: Sequence[Host]) -> None:
+        self._presence, self._balancers = presence, balancers
+
+    def names(self) -> list[str]:
+        names: set[str] = set()
+        for host in self._balancers:
+            if claims := host.engine.read(BALANCER, CLAIMS):
+                names.update(self._presence.sites_in(json.loads(claims)))
+            elif any(site["source"] == "declared" for site in view_of(host).status["services"]):
+                raise Refused(f"the balancer on {host.name} lacks {CLAIMS}: check its disk, and unset proxy.state_dir")
+        return sorted(names)
+
+    def drain(self) -> None:
+        """It uses `maint`, since `drain` leaves the last servers of a site in the traffic."""
+        views = in_parallel(view_of, self._balancers)
+        for name in sorted(views[0].failed_balancers):
+            say(f"warning: the balancer on {name} is down, and may keep the sites' names for a day")
+        for name in self._presence.configured_sites_in(views[0]):
+            say(f"note: {name} stays without servers, until you remove it from [[services]] in the settings")
+        if nodes := sorted({node for view in views for node in self._presence.nodes_in(view)}):
+            say(f"draining {', '.join(nodes)}, for up to {DRAIN_S} s")
+            if complaint := self._tell("maint", "--force", *nodes):
+                say(f"warning: {complaint}")
+            self._await_idle()
+
+    def _await_idle(self) -> None:
+        """A connection that never ends must not keep a project up."""
+        give_up_at = time.monotonic() + DRAIN_S
+        while any(map(self._presence.is_busy_in, in_parallel(view_of, self._balancers))):
+            if time.monotonic() >= give_up_at:
+                say("warning: going on, although requests may still be in progress")
+                return
+            time.sleep(POLL_S)
+
+    def forget(self, names: Collection[str]) -> list[str]:
+        """Return what the balancers have in the end. Each may learn late that the containers are gone."""
+        give_up_at, complaints = time.monotonic() + GONE_WITHIN_S, dict[str, str]()
+        while True:
+            remains, vacant = list[str](), set[str]()
+            for host, view in zip(self._balancers, in_parallel(view_of, self._balancers), strict=True):
+                remains += (f"{host.name} still has {thing}" for thing in self._presence.remains_in(view, names))
+                vacant.update(site["name"] for site in view.status["services"] if site["forgotten_in_s"] is not None)
+            if not remains or time.monotonic() >= give_up_at:
+                break
+            for name in sorted(vacant.intersection(names)):
+                if complaints.get(name) != "":  # the status lags behind a success
+                    complaints[name] = self._tell("forget", name)
+            time.sleep(POLL_S)
+        return [*remains, *(f"`rosterctl forget {name}` says: {text}" for name, text in complaints.items() if text)]
+
+    def _tell(self, command: str, *arguments: str) -> str:
+        """Return the output of a command that has failed."""
+        words = ["rosterd", command, "--reason=rosterctl down", *arguments]
+        exit_code, output, errors = self._balancers[0].engine.execute(BALANCER, words)
+        if exit_code == 0:
+            return ""
+        return errors.strip() or output.strip() or f"exit code {exit_code}"

@@ -1,0 +1,118 @@
+"""Lists and deletes what a host keeps for a project."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import PurePosixPath
+from typing import Final
+
+from docker.errors import NotFound
+from docker.types import LogConfig
+
+from rosterd_ctl.commands.down.resources import Belonging, Inventory, Sort
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.project.builds import BUILDS
+from rosterd_ctl.project.checkout import OWN_ENGINE
+from rosterd_ctl.project.model import RELEASE_IMAGES, Document
+from rosterd_ctl.remote.engine import FAILURES, Engine, connect
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import ROOT, HostState, folder_of, neighbour_in
+from rosterd_ctl.state.history import History
+from rosterd_ctl.state.survey import records_in
+from rosterd_ctl.transfer.artifacts import SENT_IMAGES, tagged_on
+from rosterd_node.registrar.guard import HISTORY, LEDGER
+
+_RECORDS: Final = (LEDGER, HISTORY)
+
+
+def inventory_of(host: Host, project: str, state: HostState, history: History) -> Inventory:
+    listing = _as_root(host, ["find", ROOT, "-mindepth", "3", "-maxdepth", "3", "-ignore_readdir_race"])
+    paths = [PurePosixPath(line) for line in sorted(listing.splitlines())]
+    projects = {path.parent.name for path in paths if path.name in _RECORDS}
+    with host.engine.mounted(host.image, ROOT) as window:
+        others = {other: records_in(host, window, other) for other in sorted(projects - {project})}
+    listed = host.engine.api.containers(all=True)
+    own = host.all_containers(project)
+    own_ids = {container.id for container in own}
+    strangers = [container for container in listed if container["Id"] not in own_ids]
+    return Inventory(
+        state=replace(state, neighbours=tuple(map(neighbour_in, strangers))),
+        containers=own,
+        paths=[str(path) for path in paths if str(path.parent) == folder_of(project)],
+        images=_images_of(host.engine, project, history),
+        network_users=dict(_network_users(strangers)),
+        others=others,
+    )
+
+
+def delete(host: Host, belongings: Sequence[Belonging]) -> None:
+    """The history and the ledger stay, so that a second run can finish this."""
+    paths = []
+    for belonging in belongings:
+        with contextlib.suppress(NotFound):
+            match belonging.sort:
+                case Sort.NETWORK:
+                    host.engine.api.remove_network(belonging.name)
+                case Sort.VOLUME:
+                    host.engine.api.remove_volume(belonging.name)
+                case Sort.IMAGE:
+                    host.engine.untag(belonging.name)
+                case Sort.PATH if PurePosixPath(belonging.name).name not in _RECORDS:
+                    paths.append(belonging.name)
+    if paths:
+        _as_root(host, ["rm", "-rf", "--one-file-system", *paths])
+
+
+def delete_records(host: Host, project: str) -> None:
+    script = f'rm -f "$0/{LEDGER}" "$0/{HISTORY}" && rmdir --ignore-fail-on-non-empty "$0"'
+    _as_root(host, ["sh", "-c", script, folder_of(project)])
+
+
+def untag_local_images(project: str) -> None:
+    with contextlib.suppress(*FAILURES), connect(OWN_ENGINE) as local:  # this machine needs no engine
+        for repository in (SENT_IMAGES, BUILDS):
+            for tag in _tags_in(repository, local, project):
+                local.untag(tag)
+
+
+def _images_of(engine: Engine, project: str, history: History) -> list[str]:
+    """A built image also has the name that plain Compose would look for."""
+    tags = _tags_in(RELEASE_IMAGES, engine, project)
+    names = {name for tag in tags for name in (engine.image(tag) or {}).get("RepoTags", ())}
+    services = (service for release in history.releases for service in release.services.values())
+    built = {service.image.name for service in services if service.image.is_built}
+    return [*sorted(name for name in built if names & {name, f"{name}:latest"}), *tags]
+
+
+def _tags_in(repository: str, engine: Engine, project: str) -> list[str]:
+    return [f"{repository}:{project}.{version}" for version in sorted(tagged_on(engine, project, repository))]
+
+
+def _network_users(containers: Sequence[Document]) -> Iterator[tuple[str, str]]:
+    """Docker would remove the network of a stopped container, which then cannot start."""
+    for listed in containers:
+        yield from ((network, neighbour_in(listed).name) for network in listed["NetworkSettings"]["Networks"] or ())
+
+
+def _as_root(host: Host, command: Sequence[str]) -> str:
+    """Run a command on the projects' folders, and return its output. Raises CtlError."""
+    api = host.engine.api
+    config = api.create_host_config(
+        binds=[f"{ROOT}:{ROOT}"],
+        network_mode="none",
+        userns_mode="host",
+        security_opt=["label=disable"],
+        log_config=LogConfig(type="json-file"),
+    )
+    container = api.create_container(host.image, entrypoint=list(command), user="0", host_config=config)["Id"]
+    try:
+        api.start(container)
+        exit_code = api.wait(container)["StatusCode"]
+        output = api.logs(container).decode(errors="replace")
+    finally:
+        api.remove_container(container, v=True, force=True)
+    if exit_code:
+        raise CtlError(f"on {host.name}, {output.strip()}")
+    return output

@@ -1,0 +1,54 @@
+"""Reads the log of a container that exists."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+
+from rosterd_ctl.commands.logs.choice import Choice
+from rosterd_ctl.commands.logs.lines import Line, lines_in
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import Container
+
+
+class LiveLog:
+    """It repeats no line, also across the container's restarts."""
+
+    def __init__(self, host: Host, container: Container, choice: Choice) -> None:
+        self._host, self._container, self._choice = host, container, choice
+        self._read_until = ""
+        self._follower: threading.Thread | None = None
+        self._write_error: Exception | None = None
+
+    def last_lines(self) -> list[Line]:
+        if self._choice.tail == 0:
+            list(self._lines("--tail=1"))  # to learn where the new lines begin, by the host's clock
+            return []
+        return list(self._lines(f"--tail={self._choice.tail or 'all'}"))
+
+    def follow(self, show: Callable[[Line], None], *, is_running: bool) -> None:
+        if self._write_error:
+            raise self._write_error
+        if self._follower is None or (is_running and not self._follower.is_alive()):
+            self._follower = threading.Thread(target=self._show_new, args=(show,), daemon=True)
+            self._follower.start()
+
+    def _show_new(self, show: Callable[[Line], None]) -> None:
+        for line in self._lines("--follow"):
+            try:
+                show(line)
+            except (BrokenPipeError, CtlError) as error:
+                self._write_error = error
+                return
+
+    def _lines(self, option: str) -> Iterator[Line]:
+        period = [f"--since={max(self._read_until, self._choice.since)}", f"--until={self._choice.until}"]
+        command = ["docker", "logs", "--timestamps", option, *period, self._container.id]
+        with subprocess.Popen(
+            command, env=self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
+        ) as docker:
+            for line in lines_in(docker.stdout or (), f"{self._container.name}@{self._host.name}", self._read_until):
+                self._read_until = max(self._read_until, line.stamp)
+                yield line

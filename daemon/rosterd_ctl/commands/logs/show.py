@@ -1,0 +1,115 @@
+"""Finds the chosen logs on all hosts, and prints them as one."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+import click
+
+from rosterd_ctl.commands.logs.choice import Choice, Life
+from rosterd_ctl.commands.logs.kept import KeptLogs, life_of
+from rosterd_ctl.commands.logs.lines import Line
+from rosterd_ctl.commands.logs.live import LiveLog
+from rosterd_ctl.commands.logs.times import stamp_of
+from rosterd_ctl.console import say
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, reachable
+from rosterd_ctl.remote.running import ROOT, Container, container_in
+from rosterd_ctl.state.history import History, newest
+
+OWN_CONTAINERS: Final = (BALANCER, AGENT, "rosterd-registrar")
+LOOK_AGAIN_S: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    history: History
+    live: Sequence[tuple[Host, Container]]
+    kept_lines: Sequence[Line] = ()
+
+
+def show_logs(targets: Targets, choice: Choice, *, follow: bool, timestamps: bool) -> None:
+    """Print the lines of all containers in the order of their times, and then the new ones as they come."""
+
+    def show(line: Line) -> None:
+        click.echo(line.shown(timestamps=timestamps))
+
+    with contextlib.ExitStack() as stack:
+        hosts = reachable(targets.urls, stack)
+        found = find_logs(hosts, targets, choice)
+        logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
+        for line in sorted([*found.kept_lines, *(line for log in logs.values() for line in log.last_lines())]):
+            show(line)
+        while follow and (not choice.until or stamp_of(datetime.now(UTC)) < choice.until):
+            for host, container in _containers(hosts, targets, choice):
+                if choice.has_life(_life_of(container), found.history):
+                    log = logs.setdefault(container.id, LiveLog(host, container, choice))
+                    log.follow(show, is_running=container.is_running)
+            time.sleep(LOOK_AGAIN_S)
+
+
+def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
+    """Raises Refused if a chosen service has no log."""
+    live = list(_containers(hosts, targets, choice))
+    if not choice.looks_back or not _is_about_project(choice):
+        _require_services([_life_of(container) for _, container in live], targets, choice)
+        return Found(History(), live)
+    with contextlib.ExitStack() as stack:
+        windows = {host: stack.enter_context(host.engine.mounted(host.image, ROOT)) for host in hosts}
+        stores = [KeptLogs(host, window, targets.project) for host, window in windows.items()]
+        history = newest(store.history() for store in stores)
+        choice.require_release(history)
+        for name, url in history.layout.urls.items():
+            if url not in targets.urls and all(host.name != name for host in hosts):
+                say(f"note: the project has logs on {name} too: add --on {url}")
+        live = [(host, container) for host, container in live if choice.has_life(_life_of(container), history)]
+        lives, lines = [_life_of(container) for _, container in live], []
+        present = {container.id for _, container in live}  # a removal may have failed after its log was kept
+        for store in stores:
+            for log in store.listed():
+                if log.id not in present and choice.has_service(log.service) and choice.has_life(life_of(log), history):
+                    lives.append(life_of(log))
+                    lines += store.lines(log, choice)
+    _require_services(lives, targets, choice)
+    for service, numbers in choice.gaps(lives, history):
+        say(f"note: no log of {service} is kept for release {', '.join(map(str, numbers))}")
+    return Found(history, live, lines)
+
+
+def _is_about_project(choice: Choice) -> bool:
+    return not choice.services or not set(choice.services).issubset(OWN_CONTAINERS)
+
+
+def _containers(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Iterator[tuple[Host, Container]]:
+    for host in hosts:
+        own = (host.engine.container(name) for name in choice.services if name in OWN_CONTAINERS)
+        yield from ((host, container_in(inspected)) for inspected in own if inspected)
+        if _is_about_project(choice):
+            containers = host.containers(targets.project)
+            yield from ((host, container) for container in containers if choice.has_service(container.service))
+
+
+def _life_of(container: Container) -> Life:
+    return Life(container.name if container.name in OWN_CONTAINERS else container.service, container.release or 0)
+
+
+def _require_services(lives: Sequence[Life], targets: Targets, choice: Choice) -> None:
+    unknown = set(choice.services) - {life.service for life in lives}
+    if lives and not unknown:
+        return
+    missing = min(unknown, default=targets.name)
+    if choice.release:
+        raise Refused(
+            f"these hosts have no log of {missing} for release {choice.release}: it did not run in that release, "
+            "or its log is not kept. `rosterctl history` lists the releases"
+        )
+    remedy = "`rosterctl ps` lists the containers"
+    if not choice.looks_back:
+        remedy += ", and --since includes the logs of removed ones"
+    raise Refused(f"{missing} has no container on these hosts: {remedy}")

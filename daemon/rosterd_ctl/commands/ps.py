@@ -1,0 +1,95 @@
+"""`rosterctl ps`: a project's containers on all hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Collection
+from dataclasses import asdict, dataclass
+from typing import Final
+
+import click
+
+from rosterd_ctl.commands.kept import find_project
+from rosterd_ctl.console import print_table
+from rosterd_ctl.planning.one_off import require_known
+from rosterd_ctl.project import units
+from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.project.model import APP
+from rosterd_ctl.remote.running import ONE_OFF, Container
+from rosterd_ctl.state.history import History
+
+_HEADER: Final = ("NAME", "SERVICE", "HOST", "KIND", "RELEASE", "STATE", "RESTARTS")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The fields are those of `--json`."""
+
+    id: str
+    name: str
+    service: str
+    host: str
+    kind: str | None
+    release: int | None
+    state: str
+    health: str | None
+    exit_code: int | None
+    restarts: int
+
+    @classmethod
+    def of(cls, container: Container, host: str, history: History) -> Entry:
+        has_ended = container.status in ("exited", "restarting")
+        health = container.health if container.status == "running" else ""
+        return cls(
+            id=container.short_id,
+            name=container.name,
+            service=container.service,
+            host=host,
+            kind=_kind_of(container, history),
+            release=container.release,
+            state=container.status,
+            health=health or None,
+            exit_code=container.exit_code if has_ended else None,
+            restarts=container.restarts,
+        )
+
+    @property
+    def row(self) -> tuple[str, ...]:
+        detail = self.health or self.exit_code
+        state = self.state if detail is None else f"{self.state} ({detail})"
+        return self.name, self.service, self.host, self.kind or "-", str(self.release or "-"), state, str(self.restarts)
+
+
+def show_containers(targets: Targets, services: Collection[str], *, as_json: bool) -> bool:
+    """Return whether the list is whole, which needs every host."""
+    with contextlib.ExitStack() as stack:
+        hosts, seen = find_project(targets, stack)
+        entries = [
+            Entry.of(container, host.name, seen.history)
+            for host in hosts
+            for container in host.all_containers(targets.project)
+        ]
+    for service in services:
+        require_known(service, {*seen.history.services, *(entry.service for entry in entries)})
+    entries = [entry for entry in entries if not services or entry.service in services]
+    entries.sort(key=lambda entry: (entry.service, entry.host, entry.name))
+    unreachable = set(targets.urls) - {host.url for host in hosts}
+    names = {host.name for host in hosts}
+    unreachable.update(url for name, url in seen.history.layout.urls.items() if name not in names)
+    if as_json:
+        fields = {"containers": [asdict(entry) for entry in entries], "unreachable": sorted(unreachable)}
+        click.echo(json.dumps(fields, indent=2))
+    else:
+        print_table([_HEADER, *(entry.row for entry in entries)])
+    return not unreachable
+
+
+def _kind_of(container: Container, history: History) -> str | None:
+    if container.labels.get(ONE_OFF) == "True":
+        return "one-off"
+    project = history.project_with(container.service, container.release)
+    if project is None:
+        return None
+    service = project.services[container.service]
+    return APP if units.sites_of(project, service) else service.kind

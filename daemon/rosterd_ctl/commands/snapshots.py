@@ -1,0 +1,104 @@
+"""`rosterctl snapshots` and `rosterctl restore-snapshot`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from rosterd_ctl.apply import snapshot
+from rosterd_ctl.console import confirm, ignore_interrupts, print_table, say
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning import snapshot_checks
+from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.remote.hosts import Host, members, reachable
+from rosterd_ctl.remote.lock import Lock, locked
+from rosterd_ctl.remote.running import PROJECT, Container
+from rosterd_node.registrar import snapshots
+from rosterd_node.registrar.snapshots import Copy, Label
+from rosterd_node.registrar.swap import Swap
+
+_REASONS: Final = {
+    snapshots.BEFORE_RELEASE: "before a release",
+    snapshots.OF_FAILED_RELEASE: "after a failed release",
+    snapshots.BEFORE_RESTORE: "before a restore",
+}
+
+
+def show(checkout: Checkout, urls: Sequence[str]) -> None:
+    targets = checkout.targets()
+    rows = [("SNAPSHOT", "HOST", "SITE", "AGE", "SIZE", "DATA OF", "TAKEN")]
+    with contextlib.ExitStack() as stack:
+        for lock in _locks(reachable(urls or targets.urls, stack), targets.project, checkout.person(), stack):
+            now = lock.host.engine.now()
+            for copy in lock.snapshots("list"):
+                facts = _age(now - copy.taken_at), snapshots.megabytes(copy.size), _origin(copy.release)
+                rows.append((str(copy.number), lock.host.name, copy.site, *facts, _REASONS[copy.reason]))
+    print_table(rows)
+
+
+def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, starts: bool) -> None:
+    targets = checkout.targets()
+    with contextlib.ExitStack() as stack:
+        locks = _locks(members(urls or targets.urls, stack), targets.project, checkout.person(), stack)
+        lock, copy = _find(locks, number)
+        host = lock.host
+        if missing := snapshot.missing_on(host, copy.sources):
+            raise Refused(f"{min(missing)} is gone from {host.name}: `rosterctl deploy --new-data` creates it anew")
+        users = snapshot.users_of(host, copy)
+        own = [container for container in users if container.labels.get(PROJECT) == targets.project]
+        label = Label(copy.site, snapshots.BEFORE_RESTORE, snapshot.last_release(own, copy.site))
+        confirm(list(_consequences(lock, copy, label, users, starts=starts)), yes=yes)
+        ignore_interrupts()
+        if not starts:
+            writers = snapshot_checks.writers(targets.project, own, copy.sources)
+            Swap.of(host.engine.api, (container.id for container in writers), ()).stop_old(host.engine.api)
+        with snapshot.stopped(lock, copy.site, snapshot.users_of(host, copy)):
+            aside = snapshot.restore(lock, copy, label)
+        is_running = any(container.is_running for container in host.containers(targets.project, copy.site))
+    say(f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}")
+    if not is_running:
+        say(f"{copy.site} is stopped: `rosterctl rollback` or `rosterctl deploy` starts it")
+
+
+def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.ExitStack) -> list[Lock]:
+    return [stack.enter_context(locked(host, project, person)) for host in sorted(hosts, key=lambda host: host.name)]
+
+
+def _find(locks: Sequence[Lock], number: int) -> tuple[Lock, Copy]:
+    found = [(lock, copy) for lock in locks for copy in lock.snapshots("list") if copy.number == number]
+    if not found:
+        raise Refused(f"there is no snapshot {number}: `rosterctl snapshots` lists them")
+    if len(found) > 1:
+        choices = " or ".join(f"--on {lock.host.url}" for lock, _ in found)
+        raise Refused(f"several hosts have a snapshot {number}: give {choices}")
+    return found[0]
+
+
+def _consequences(lock: Lock, copy: Copy, aside: Label, users: Sequence[Container], *, starts: bool) -> Iterator[str]:
+    time = datetime.fromtimestamp(copy.taken_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    yield (
+        f"snapshot {copy.number} of {copy.site} is {_age(lock.host.engine.now() - copy.taken_at)} old ({time}): "
+        f"all later writes to {', '.join(copy.sources)} on {lock.host.name} are taken back, and set aside"
+    )
+    if running := [container.name for container in users if container.is_running]:
+        yield f"this stops {', '.join(running)}"
+    if running and starts and copy.release != aside.release:
+        yield (
+            f"{_origin(aside.release)} then starts on the data of {_origin(copy.release)}, and may migrate it: "
+            "to prevent that, give --no-start, and roll back afterwards"
+        )
+    for oldest in snapshots.outdated(lock.snapshots("list"), aside, coming=1):
+        yield f"snapshot {oldest.number}, which an earlier restore has set aside, is deleted"
+
+
+def _origin(release: int | None) -> str:
+    return f"release {release}" if release else "no known release"
+
+
+def _age(seconds: float) -> str:
+    for unit, length_s in (("days", 86_400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * length_s:
+            return f"{seconds / length_s:.0f} {unit}"
+    return f"{seconds:.0f} s"

@@ -1,1 +1,0 @@
-"""The work between releases, on what the hosts keep of a project."""

@@ -1,0 +1,1 @@
+"""Decides what a command will do, and what stands in its way. Pure."""

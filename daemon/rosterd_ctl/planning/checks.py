@@ -1,0 +1,307 @@
+"""What stands in the way of starting a service on a host, and what the user has to agree to. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import docker_on
+from rosterd_ctl.planning import reachability, snapshot_checks
+from rosterd_ctl.planning.definitions import Definitions, lenders
+from rosterd_ctl.planning.placement import shipped_path
+from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
+from rosterd_ctl.remote.running import PROJECT, Container, HostState
+from rosterd_node.registrar import admission, findings
+from rosterd_node.registrar.labels import PREFIX
+from rosterd_node.tag_names import ALLOW, RULES
+from rosterd_node.tags import switch
+
+_RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
+"""These need Compose to start and stop the container, and a release has it only create one."""
+_OF_BALANCER: Final = (Port("", 80), Port("", 443))
+
+
+def label_errors(project: str, service: Service) -> list[str]:
+    """Return what the registrar would refuse, and the slips for which a site would be missing or lack a name."""
+    container = service.as_container(project)
+    found = findings.of_labels(container, service.offered_ports)
+    slips = [each.reason for each in found if each.event in ("label.misspelt", "label.split")]
+    return slips or admission.objections(container, service.offered_ports)
+
+
+def label_warnings(project: str, service: Service) -> list[str]:
+    return [each.reason for each in findings.of_labels(service.as_container(project), service.offered_ports)]
+
+
+def obstacles(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+    """Yield what would fail, or harm data. `started` has all services that get new containers."""
+    for key in _RUN_BY_COMPOSE:
+        if service.definition.get(key):
+            yield f"a release does not apply `{key}`: do that in the image's entrypoint, or in a migration"
+    yield from _moved_mounts(wanted, service, host)
+    yield from reachability.obstacles(wanted, service, host, started)
+    yield from _attachments(wanted, service, host)
+    yield from _taken(service, host)
+    for other, problem in shared_routes(wanted.project, service):
+        if Kind.MIGRATION not in (service.kind, other.kind) and not _run_with_one_route(wanted, service, other):
+            yield problem
+    yield from _networks(wanted, service, host)
+    yield from _volumes(wanted, service, host)
+    yield from snapshot_checks.obstacles(wanted, service, host)
+
+
+def lost_variables(service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
+    """An optional variable that has had a value is more likely missing from this machine than meant to go."""
+    had = {name for name, value in released.environment.items() if value} if released else set()
+    for host in hosts:
+        for container in host.present(service.name):
+            of_image = host.image_environments.get(container.image_id, {})
+            had.update(name for name, value in container.environment.items() - of_image.items() if value)
+    if released:  # Docker's client sets a proxy's variables by itself
+        had.difference_update(released.unset_variables)
+    for name in sorted(had.intersection(service.unset_variables)):
+        yield (
+            f"the variable {name} is not set, and would lose its value: set it, name its file with --env-file, "
+            "or remove it from `environment`"
+        )
+
+
+def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
+    """Docker would create it empty, and the app would start as if it were new."""
+    for mount in mounts:
+        if mount.source in host.missing:
+            yield (
+                f"its data {mount.source} is gone from {host.name}: restore it there, or begin without it "
+                "by `rosterctl deploy --new-data`"
+            )
+
+
+def require_data(mounts: Iterable[Mount], host: HostState) -> None:
+    if cause := next(missing_data(mounts, host), ""):
+        raise Refused(cause)
+
+
+def of_renaming(
+    wanted: Definitions, service: Service, departing: Sequence[tuple[HostState, Container]]
+) -> Iterator[str]:
+    """Yield how a new service collides with one that has left the file, and may be its earlier name."""
+    for there, container in departing:
+        if shared := _routes(service.labels) & _routes(container.labels):
+            yield (
+                f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
+                f"{container.name} on {there.name} first, which interrupts the site: {_removal(container, there)}"
+            )
+    for host in wanted.placement.hosts[service.name]:
+        for mount in (each for each in wanted.mounts(service, host) if each.holds_data):
+            for there, container in departing:
+                before = container.mounts.get(mount.target)
+                if not before or not before.holds_data:
+                    continue
+                if (there.name, before.source) != (host.name, mount.source):
+                    yield (
+                        f"it would not get the data of {container.service}, {before.source} on {there.name}: keep "
+                        f"the name {container.service} for this deploy, or run {_removal(container, there)}"
+                    )
+                elif container.is_running:
+                    stop = docker_on(host.url, "stop", container.name)
+                    yield f"it would write {mount.source} beside {container.name}: first run {stop}"
+
+
+def _removal(container: Container, host: HostState) -> str:
+    """`rm --force` would kill a database."""
+    remove = docker_on(host.url, "rm", container.name)
+    if container.is_running:
+        return f"{docker_on(host.url, 'stop', container.name)} and {remove}"
+    return remove
+
+
+def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for container in host.present(service.name):
+        for mount in wanted.mounts(service, host):
+            present = container.mounts.get(mount.target)
+            if not present or not present.holds_data or not mount.is_writable or present.source in host.untouched:
+                continue
+            if present.source != mount.source:
+                yield (
+                    f"{mount.target} is {present.source} on {host.name}, and would become {mount.source}: undo that "
+                    f"change, or copy the data and remove the container with {_removal(container, host)}"
+                )
+
+
+def _attachments(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
+    for other in wanted.project.services.values():
+        if other.name in service.attached_to | linked and host not in wanted.placement.hosts[other.name]:
+            yield f"it uses the container of {other.name}, on another host: give both the same x-rosterd.hosts"
+        if service.name in other.attached_to and host.running(other.name):
+            stop = docker_on(host.url, "stop", *(container.name for container in host.running(other.name)))
+            yield f"{other.name} uses its container, and would lose it: stop {other.name} first, with {stop}"
+
+
+def _taken(service: Service, host: HostState) -> Iterator[str]:
+    if host.has_balancer and any(port.collides_with(own) for port in service.fixed_ports for own in _OF_BALANCER):
+        yield f"the balancer on {host.name} has the ports 80 and 443: remove `ports`, since a site needs none"
+    siblings = [each for each in host.containers if each.service != service.name]
+    for other in (*host.neighbours, *siblings):
+        if other.name == service.definition.get("container_name"):
+            yield (
+                f"another container on {host.name} is called {other.name}: change container_name, "
+                f"or run {_removal(other, host)}"
+            )
+        for port in service.fixed_ports:
+            if other.is_running and any(map(port.collides_with, other.ports)):
+                stop = docker_on(host.url, "stop", other.name)
+                yield f"{other.name} on {host.name} has the port {port.number}: publish another port, or run {stop}"
+    for other in host.neighbours:
+        if other.is_running and (shared := _routes(service.labels) & _routes(other.labels)):
+            owner = other.labels.get(PROJECT, other.name)
+            yield f"{owner} on {host.name} serves {min(shared)} already: give this site another name in {PREFIX}hosts"
+
+
+def shared_routes(project: Project, service: Service) -> Iterator[tuple[Service, str]]:
+    """Yield the other services with a route of this one, as when they inherit its labels through a YAML anchor."""
+    routes = _enabled_routes(service.labels)
+    others = [other for other in project.services.values() if other.name != service.name]
+    others = [other for other in others if routes & _enabled_routes(other.labels)]
+    for other in others:
+        route = min(routes & _enabled_routes(other.labels))
+        yield (
+            other,
+            (
+                f"it shares the route {route} with {', '.join(sharer.name for sharer in others)}: give each service "
+                f"that is not the site `labels: []`, or the label {PREFIX}enable=false"
+            ),
+        )
+
+
+def _run_with_one_route(wanted: Definitions, one: Service, other: Service) -> bool:
+    def running_routes(service: Service) -> set[str]:
+        containers = (found for host in wanted.placement.hosts[service.name] for found in host.running(service.name))
+        return {route for container in containers for route in _enabled_routes(container.labels)}
+
+    return bool(running_routes(one) & running_routes(other))
+
+
+def _enabled_routes(labels: Mapping[str, str]) -> set[str]:
+    others = dict(labels)
+    return set() if switch(others.pop(f"{PREFIX}enable", "true")) is False else _routes(others)
+
+
+def _routes(labels: Mapping[str, str]) -> set[str]:
+    """Return the routes that a container needs for itself. With these labels it may share them, or have none."""
+    if labels.keys() & {f"{PREFIX}{key}" for key in ("role", "canary", "enable")}:
+        return set()
+    names, paths = (labels.get(f"{PREFIX}{key}", "").replace(",", " ").split() for key in ("hosts", "paths"))
+    return {f"{name}{path}" for name in names for path in paths or [""]}
+
+
+def _networks(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for key in service.definition.get("networks", ()):
+        network = wanted.project.networks[key]
+        name, present = network["name"], host.networks.get(network["name"])
+        if network.get("external"):
+            if present is None:
+                create = docker_on(host.url, "network", "create", name)
+                yield f"{host.name} lacks the external network {name}: create it with {create}"
+        elif present is not None and not _is_same_network(network, present):
+            yield f"the network {name} has changed, and Docker cannot change one that is in use: give it a new name"
+
+
+def _volumes(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    for name in (mount.source for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source):
+        volume, present = wanted.project.volumes[name], host.volumes.get(name)
+        if volume.get("external"):
+            if present is None:
+                create = docker_on(host.url, "volume", "create", name)
+                yield f"{host.name} lacks the external volume {name}: create it with {create}"
+        elif present is not None and not _has_same_driver(volume, present):
+            users = [user for user in host.containers if any(mount.source == name for mount in user.mounts.values())]
+            steps = [*(_removal(user, host) for user in users), docker_on(host.url, "volume", "rm", name)]
+            yield (
+                f"the driver of the volume {name} has changed, which would empty it: undo that change, "
+                f"or remove the volume on {host.name} if it has no data, with {', then '.join(steps)}"
+            )
+
+
+def _is_same_network(network: Document, present: Document) -> bool:
+    subnets = {each["subnet"] for each in network.get("ipam", {}).get("config", ()) if "subnet" in each}
+    return (
+        _has_same_driver(network, present)
+        and network.get("internal", False) == present["Internal"]
+        and network.get("enable_ipv6", present["EnableIPv6"]) == present["EnableIPv6"]
+        and subnets <= {each.get("Subnet") for each in present["IPAM"]["Config"] or ()}
+    )
+
+
+def _has_same_driver(defined: Document, present: Document) -> bool:
+    has_options = defined.get("driver_opts", {}).items() <= (present["Options"] or {}).items()
+    return bool(has_options and defined.get("driver", present["Driver"]) == present["Driver"])
+
+
+# --- questions ---------------------------------------------------------------------------------------------------
+
+
+def questions(project: str, service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
+    """Yield the changes that may come from the wrong checkout. No variable's value is among them."""
+    present = [(host, container) for host in hosts for container in host.present(service.name)]
+    variables, secrets = set[str](), set[str]()
+    targets = {mount.target for mount in service.mounts if mount.is_writable or not mount.digest}
+    for host, container in present:
+        variables |= _changed_variables(service, container, host.image_environments.get(container.image_id, {}))
+        yield from lost_protections(container.labels, service.labels)
+        for mount in service.mounts:
+            mounted = container.mounts.get(mount.target)
+            if mount.is_secret and mounted and not mounted.source.startswith(shipped_path(project, mount)):
+                secrets.add(mount.target)
+        lending = (lender for entry in service.definition.get("volumes_from", ()) for lender in lenders(entry, host))
+        kept = targets.union(*(lender.mounts for lender in lending))
+        for mount in container.mounts.values():
+            if mount.holds_data and mount.target not in kept and mount.source not in host.untouched:
+                yield f"no longer has {mount.source} on {host.name} at {mount.target}"
+    if released and not present:
+        yield from lost_protections(released.labels, service.labels)
+        variables = {name for name, _ in service.environment.items() ^ released.environment.items()}
+        secrets = {mount.target for mount in service.mounts if mount.is_secret and mount not in released.mounts}
+    if variables:
+        yield f"these variables change: {', '.join(sorted(variables))}"
+    if secrets:
+        yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
+
+
+def lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:
+    """A rollback or an old checkout brings back the labels from before a site was closed."""
+    for label, value in sorted(before.items()):
+        if not label.startswith(PREFIX):
+            continue
+        had, has = _items(value), _items(after.get(label, ""))
+        if label.endswith(f".{RULES}") and had - has:
+            yield f"{label} no longer has {', '.join(sorted(had - has))}, which may open the site"
+        if label.endswith(f".{ALLOW}") and (label not in after or has - had):
+            yield f"{label} may admit further clients"
+
+
+def _items(value: str) -> set[str]:
+    return set(value.replace(",", " ").split())
+
+
+def questions_of_data(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the new mounts that would take another project's data, or hide this one's."""
+    mounted = {mount.source for each in host.present(service.name) for mount in each.mounts.values()}
+    data_paths = wanted.placement.layout.paths.get(host.name, {})
+    for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+        if mount.storage is Storage.SHIPPED and data_paths.get(mount.source) in mounted:
+            yield f"gets {mount.source} from this checkout, and no longer what was written on {host.name}"
+        if not placed.holds_data or placed.source in mounted:
+            continue
+        for other in host.neighbours:
+            if any(each.holds_data and each.source == placed.source for each in other.mounts.values()):
+                yield f"writes {placed.source} on {host.name}, as {other.name} of another project does"
+
+
+def _changed_variables(service: Service, container: Container, of_image: Mapping[str, str]) -> set[str]:
+    changed = {name for name, _ in service.environment.items() - container.environment.items()}
+    own = {name for name, _ in container.environment.items() - of_image.items()}
+    # Docker's client adds those of its own configuration.
+    removed = {name for name in own - service.environment.keys() if not name.lower().endswith("_proxy")}
+    return changed | removed

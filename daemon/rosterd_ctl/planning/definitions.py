@@ -1,0 +1,188 @@
+"""The Compose file from which one host's containers are created, and whether a container matches it. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from rosterd_ctl.planning.placement import Placement, mounts_on, owned_path
+from rosterd_ctl.project.model import EXTENSION, Document, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project.normalize import portable
+from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, Container, HostState, folder_of
+
+
+@dataclass(frozen=True, slots=True)
+class Definitions:
+    project: Project
+    placement: Placement
+    undetailed: Collection[str] = ()
+    """The services whose new containers stay like those of 0.5.0, which any details match."""
+
+    def mounts(self, service: Service, host: HostState) -> list[Mount]:
+        return mounts_on(self.project.name, service, host, self.placement.layout)
+
+    def borrowed(self, service: Service, host: HostState) -> set[str]:
+        """Return the volumes of a service's image in whose place `volumes_from` brings others."""
+        return self._lent_to(service, host).intersection(service.options.get("image_volumes", ()))
+
+    def _lent_to(self, service: Service, host: HostState) -> set[str]:
+        targets: set[str] = set()
+        for entry in service.definition.get("volumes_from", ()):
+            if lender := self.project.services.get(entry.partition(":")[0]):
+                targets |= {mount.target for mount in lender.mounts} | self._lent_to(lender, host)
+            else:
+                targets.update(target for container in lenders(entry, host) for target in container.mounts)
+        return targets
+
+    def new_device(self, mount: Mount, host: HostState) -> str:
+        """Return the folder that a release has to create for a volume, if any."""
+        device = self.project.device_of(mount)
+        is_new = mount.source not in host.volumes and mount.source not in host.missing
+        return device if is_new and device.startswith(f"{folder_of(self.project.name)}/") else ""
+
+    def remote_needs(self, service: Service, host: HostState) -> list[Service]:
+        """Return the services that this one connects to, and that do not run on its host."""
+        others = (each for name, each in self.project.services.items() if host not in self.placement.hosts[name])
+        return [each for each in others if service.connects_to(each.name)]
+
+    def remote_peers(self, service: Service, host: HostState) -> list[Service]:
+        """Return the services of other hosts that this one could connect to, if they ran on its own."""
+        peers = []
+        for name, other in sorted(self.project.services.items()):
+            hosts = self.placement.hosts[name]
+            if hosts and host not in hosts and other.kind is not Kind.MIGRATION and other.networks & service.networks:
+                peers.append(other)
+        return peers
+
+    def further_names(self, service: Service, host: HostState) -> dict[str, str]:
+        """Return the address of each published peer to which the file shows no connection."""
+        own = {re.split(r"[=:]", entry)[0] for entry in service.definition.get("extra_hosts", ())}
+        names = {}
+        for other in self.remote_peers(service, host):
+            address = self.placement.hosts[other.name][0].address
+            is_named = other.name in own or service.connects_to(other.name)
+            if other.publishes_at(address) and not other.renumbers_ports and not is_named:
+                names[other.name] = address
+        return names
+
+    def matches(self, labels: Mapping[str, str], service: Service, host: HostState) -> bool:
+        """Further names and details are no part of the digest, so that a container of 0.5.0 stays current."""
+        if labels.get(DETAILS) not in (None, _hash_of(service.details)):
+            return False
+        has_peers = labels.get(PEERS) in (None, json.dumps(self.further_names(service, host)))
+        return (has_peers or service.kind is Kind.DATA) and labels.get(DIGEST) == self.digest(service, host)
+
+    def digest(self, service: Service, host: HostState) -> str:
+        """Return what is equal for two containers exactly if nothing of the service has changed between them."""
+        anonymous = {mount.target for mount in service.mounts if not mount.source}
+        mounts = [
+            (each.target, each.is_writable, each.options, "" if each.target in anonymous else each.source)
+            for each in self.mounts(service, host)
+        ]
+        definition = {key: value for key, value in service.of_container.items() if key != "depends_on"}
+        networks = [self.project.networks[key]["name"] for key in sorted(definition.get("networks", ()))]
+        parts = (definition, service.image.fingerprint, mounts, networks, self._extra_hosts(service, host))
+        return _hash_of(parts)
+
+    def document(self, host: HostState, release: int) -> Document:
+        """What the host has already is external in it, so that Compose cannot replace a network or a volume."""
+        services = [each for name, each in self.project.services.items() if host in self.placement.hosts[name]]
+        mounts = (mount for each in services for mount in self.mounts(each, host))
+        volumes = {}
+        for name in {mount.source for mount in mounts if mount.storage is Storage.VOLUME and mount.source}:
+            has_existed = name in host.volumes or name in host.missing
+            volumes[self._key_of(name)] = _external(name) if has_existed else self.project.volumes[name]
+        networks = {}
+        for key in {key for each in services for key in each.definition.get("networks", ())}:
+            network = self.project.networks[key]
+            networks[key] = _external(network["name"]) if network["name"] in host.networks else network
+        return {
+            "name": self.project.name,
+            "services": {each.name: self._service(each, host, release) for each in services},
+            "volumes": volumes,
+            "networks": networks,
+        }
+
+    def _service(self, service: Service, host: HostState, release: int) -> Document:
+        definition = portable(service.of_container)
+        marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
+        names = self.further_names(service, host)
+        marks[PEERS] = json.dumps(names)
+        if service.name not in self.undetailed:
+            marks[DETAILS] = _hash_of(service.details)
+        definition["labels"] = definition.get("labels", {}) | marks
+        definition["image"] = service.image.tag_in(self.project.name)
+        definition["pull_policy"] = "never"
+        definition["environment"] = kept_proxy(service, host) | service.environment
+        if profile := service.details.get("seccomp"):
+            definition[EXTENSION] = {"seccomp": profile}
+        definition["volumes"] = [*definition.get("volumes", ()), *self._volumes(service, host)]
+        definition["extra_hosts"] = [*definition.get("extra_hosts", ()), *self._extra_hosts(service, host)]
+        definition["extra_hosts"] += (f"{name}:{address}" for name, address in names.items())
+        definition.pop("depends_on", None)  # the plan has the order, across hosts
+        # The old container has the name until the release is kept.
+        if (name := definition.pop("container_name", "")) and "networks" in definition:
+            networks = definition["networks"]
+            definition["networks"] = {key: _with_alias(network or {}, name) for key, network in networks.items()}
+        return definition
+
+    def _extra_hosts(self, service: Service, host: HostState) -> list[str]:
+        """The name of a service on another host leads to that host, where its port is published."""
+        published = [each.name for each in self.remote_needs(service, host) if each.fixed_ports]
+        return [
+            f"{name}:{self.placement.hosts[name][0].address}"
+            for name in sorted(published)
+            if self.placement.hosts[name]
+        ]
+
+    def _volumes(self, service: Service, host: HostState) -> Iterator[Document]:
+        borrowed = self.borrowed(service, host)
+        for mount, placed in zip(service.mounts, self.mounts(service, host), strict=True):
+            if mount.storage is Storage.SHIPPED:
+                yield self._volume(service, replace(placed, source=owned_path(self.project.name, service, mount)))
+            elif mount.target not in borrowed:
+                yield self._volume(service, placed)
+
+    def _volume(self, service: Service, mount: Mount) -> Document:
+        volume = {"target": mount.target, "read_only": not mount.is_writable}
+        if mount.storage is Storage.PATH:
+            bind = mount.options | {"create_host_path": mount.target not in service.required_mounts}
+            return volume | {"type": "bind", "source": mount.source, "bind": bind}
+        if mount.source:
+            volume["source"] = self._key_of(mount.source)
+        return volume | {"type": "volume", "volume": mount.options}
+
+    def _key_of(self, volume: str) -> str:
+        """Compose labels a volume with its key, and a later `docker compose up` compares that."""
+        return str(self.project.volumes.get(volume, {}).get("x-key", volume))
+
+
+def lenders(entry: str, host: HostState) -> list[Container]:
+    """Return the containers that an entry of `volumes_from` names."""
+    name = entry.removeprefix("container:").partition(":")[0]
+    if entry.startswith("container:"):
+        return [container for container in (*host.neighbours, *host.containers) if container.name == name]
+    return host.of(name)
+
+
+def kept_proxy(service: Service, host: HostState) -> dict[str, str]:
+    """Return the variables that it once got from Docker's client. A further host gets those of another."""
+    by_host: dict[str, dict[str, str]] = service.options.get("proxy", {})
+    if host.name in by_host or host.of(service.name):
+        return by_host.get(host.name, {})
+    return next(iter(by_host.values()), {})
+
+
+def _hash_of(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()
+
+
+def _external(name: str) -> Document:
+    return {"name": name, "external": True}
+
+
+def _with_alias(network: Document, alias: str) -> Document:
+    return network | {"aliases": sorted({*network.get("aliases", ()), alias})}

@@ -1,0 +1,72 @@
+"""The images that a release exchanges, and those among them that go back in time. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from rosterd_ctl.project.model import Image, Service
+from rosterd_ctl.remote.running import HostState
+from rosterd_ctl.state.history import History
+
+
+@dataclass(frozen=True, slots=True)
+class ImageChange:
+    """`before` has no name unless rosterctl has released it."""
+
+    service: str
+    before: Image
+    after: Image
+
+    @property
+    def is_downgrade(self) -> bool:
+        """Dates say nothing across names, nor of a build, which may come from the cache."""
+        if self.after.is_built or self.before.name not in ("", self.after.name):
+            return False
+        return bool(self.after.date) and self.after.date < self.before.date
+
+    @property
+    def question(self) -> str:
+        return (
+            f"{self.service}: this machine's {self.after.name} was built on {self.after.date}, and would replace "
+            f"a newer image of {self.before.date}. To avoid a downgrade, run `docker pull {self.after.name}`"
+        )
+
+
+def image_changes(services: Sequence[Service], hosts: Sequence[HostState], history: History) -> list[ImageChange]:
+    changes = []
+    for service in services:
+        released = (release.services.get(service.name) for release in history.releases)
+        known = {version.image.fingerprint: version.image for version in released if version}
+        for fingerprint, date in dict(_last_run(service.name, hosts, history)).items():
+            if fingerprint != service.image.fingerprint:
+                before = replace(known.get(fingerprint, Image("", fingerprint)), date=date)
+                changes.append(ImageChange(service.name, before, service.image))
+    return changes
+
+
+def lines_of(changes: Sequence[ImageChange]) -> Iterator[str]:
+    """Services with the same change share a line."""
+    services: dict[str, list[str]] = {}
+    for change in changes:
+        services.setdefault(f"{_title(change.before)} -> {_title(change.after)}", []).append(change.service)
+    for exchange, names in services.items():
+        yield f"image of {', '.join(names)}: {exchange}"
+
+
+def _title(image: Image) -> str:
+    """Services that share a build have a name each for it, which would only repeat the line."""
+    title = str(image) if image.name and not image.is_built else image.fingerprint[:8]
+    return f"{title} ({image.date[:10]})" if image.date else title
+
+
+def _last_run(service: str, hosts: Sequence[HostState], history: History) -> Iterator[tuple[str, str]]:
+    """Yield the fingerprint and the date of each image of a service, also if its containers are gone."""
+    dates = {fingerprint: date for host in hosts for fingerprint, date in host.image_dates.items() if date}
+    in_use = [host.fingerprints.get(container.image_id) for host in hosts for container in host.present(service)]
+    if not any(in_use):
+        in_use = [host.data_images.get(service) for host in hosts]
+    if not any(in_use) and service in history.services:
+        in_use = [history.services[service].image.fingerprint]
+    for fingerprint in filter(None, in_use):
+        yield fingerprint, dates.get(fingerprint, "")

@@ -1,0 +1,168 @@
+"""Which container `exec` enters, and which one `run` creates. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.checks import require_data
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.placement import as_placed
+from rosterd_ctl.project.model import Document, Kind, Service
+from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.remote.serving import Serving
+from rosterd_ctl.state.drift import refuse_partly_down
+from rosterd_ctl.state.history import History
+
+_OF_REPLICA: Final = ("ports", "restart", "scale", "hostname", "mac_address", "post_start", "pre_stop")
+"""Docker's DNS answers for a host name too."""
+_OF_DEPLOYED_REPLICA: Final = ("replicas", "restart_policy")
+_OF_ENDPOINT: Final = ("aliases", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+_NOTHING_RUNS: Final = "no release of this project runs on these hosts: `rosterctl deploy` starts one"
+
+Located = tuple[HostState, Container]
+
+
+def require_known(service: str, known: Collection[str]) -> None:
+    if not known:
+        raise Refused(_NOTHING_RUNS)
+    if service not in known:
+        raise Refused(f"the released project has no service {service}: name one of {', '.join(sorted(known))}")
+
+
+# --- exec --------------------------------------------------------------------------------------------------------
+
+
+def enterable(service: str, hosts: Sequence[HostState], history: History, urls: Collection[str]) -> list[Located]:
+    """Return a service's running containers in the order of `ps`. `urls` are those of `--on`. Raises Refused."""
+    if not any(host.containers for host in hosts):
+        raise Refused(_NOTHING_RUNS)
+    require_known(service, {*history.services, *(container.service for host in hosts for container in host.containers)})
+    running = [(host, container) for host in hosts for container in host.of(service) if container.status == "running"]
+    if not running:
+        is_data = service in history.services and history.services[service].kind is Kind.DATA
+        other_way = (
+            f"`rosterctl restart {service}` starts it" if is_data else f"`rosterctl run {service} sh` needs none"
+        )
+        raise Refused(f"{service} has no running container: see `rosterctl ps`; {other_way}")
+    allowed = _among([host for host, _ in running], urls, service)
+    found = [(host, container) for host, container in running if host in allowed]
+    return sorted(found, key=lambda located: (located[0].name, located[1].name))
+
+
+def fittest(candidates: Sequence[Located], history: History, serving: Serving) -> Located:
+    """A container on trial may be gone in a moment, so one of the kept release comes first."""
+    kept = {release.number for release in history.standing}
+
+    def fitness(located: Located) -> tuple[bool, int, bool, bool]:
+        _, container = located
+        server = serving.server(container.id)
+        is_served = bool(server and server.served_by and not server.is_closed)
+        return container.release in kept, container.release or 0, is_served, container.health in ("", "healthy")
+
+    return max(candidates, key=fitness)
+
+
+def _among(hosts: Sequence[HostState], urls: Collection[str], service: str) -> list[HostState]:
+    allowed = [host for host in hosts if not urls or host.url in urls]
+    if not allowed:
+        raise Refused(f"{service} does not run on {', '.join(urls)}: give --on {hosts[0].url}")
+    return allowed
+
+
+# --- run ---------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class OneOff:
+    """A further container of a service, as the kept release defines it."""
+
+    definitions: Definitions
+    service: Service
+    host: HostState
+    release: int
+
+    @property
+    def has_twin(self) -> bool:
+        """True if a container shows that its files are on the host."""
+        present = self.host.of(self.service.name)
+        return any(self.definitions.matches(container.labels, self.service, self.host) for container in present)
+
+    def document(self) -> Document:
+        """It has no other service, so that Compose cannot touch one. Raises Refused."""
+        document = self.definitions.document(self.host, self.release)
+        definition = _without(document["services"][self.service.name], _OF_REPLICA)
+        definition["healthcheck"] = {"disable": True}
+        if "deploy" in definition:
+            definition["deploy"] = _without(definition["deploy"], _OF_DEPLOYED_REPLICA)
+        if "networks" in definition:
+            networks = definition["networks"].items()
+            definition["networks"] = {key: _without(network or {}, _OF_ENDPOINT) for key, network in networks}
+        return document | {"services": {self.service.name: self._with_containers_for_services(definition)}}
+
+    def _with_containers_for_services(self, definition: Document) -> Document:
+        changed = _without(definition, ["links", "volumes_from"])
+        for key in ("network_mode", "pid", "ipc"):
+            kind, _, other = definition.get(key, "").partition(":")
+            if kind == "service":
+                changed[key] = f"container:{self._container_of(other)}"
+        for entry in definition.get("volumes_from", ()):
+            other, colon, mode = entry.partition(":")
+            lender = entry if other == "container" else f"container:{self._container_of(other)}{colon}{mode}"
+            changed.setdefault("volumes_from", []).append(lender)
+        for entry in definition.get("links", ()):
+            other, _, alias = entry.partition(":")
+            link = f"{self._container_of(other)}:{alias or other}"
+            changed["external_links"] = [*changed.get("external_links", ()), link]
+        return changed
+
+    def _container_of(self, other: str) -> str:
+        if present := self.host.present(other):
+            return present[0].name
+        raise Refused(f"{self.service.name} needs a container of {other} on {self.host.name}: run `rosterctl deploy`")
+
+
+def one_off(
+    name: str, hosts: Sequence[HostState], history: History, urls: Collection[str], *, has_command: bool
+) -> OneOff:
+    """Raises Refused."""
+    project = history.current
+    if project is None or not any(host.containers for host in hosts):
+        raise Refused(_NOTHING_RUNS)
+    refuse_partly_down(hosts, history)
+    require_known(name, project.services)
+    service = project.services[name]
+    if service.kind is Kind.DATA:
+        raise Refused(f"{name} has data, which a second container could damage: use `rosterctl exec {name} COMMAND`")
+    if not (has_command or service.kind is Kind.MIGRATION or history.is_job(name)):
+        raise Refused(f"this would start a second {name}: give a command, as in `rosterctl run {name} sh`")
+    names = {other: _host_names(other, history) for other in project.services}
+    definitions = Definitions(project, as_placed(project, names, hosts, history.layout))
+    placed = definitions.placement.hosts[name]
+    if not placed:
+        raise Refused(f"{name} belongs on {', '.join(names[name])}, which does not respond: check that host")
+    host = max(_among(placed, urls, name), key=lambda host: host.name == history.layout.first_host)
+    require_data(definitions.mounts(service, host), host)
+    if project.data_of(service) and _may_restore_snapshot(history):
+        raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
+    return OneOff(definitions, service, host, history.standing[-1].number)
+
+
+def _may_restore_snapshot(history: History) -> bool:
+    release = history.unfinished
+    if release is None or release.is_restart:
+        return False
+    return any(service.takes_snapshot for service in release.services.values())
+
+
+def _host_names(service: str, history: History) -> Sequence[str]:
+    """No release may have started it: a database of plain Compose, or a migration that was skipped."""
+    layout = history.layout
+    own = [name for name, url in layout.urls.items() if url in history.services[service].hosts]
+    return history.hosts_of(service) or layout.data_hosts.get(service) or own or [layout.first_host]
+
+
+def _without(document: Document, keys: Collection[str]) -> Document:
+    return {key: value for key, value in document.items() if key not in keys}

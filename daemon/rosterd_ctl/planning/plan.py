@@ -1,0 +1,466 @@
+"""From a project and what runs to the steps of a release. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from graphlib import TopologicalSorter
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning import checks, notes
+from rosterd_ctl.planning.carry_over import continued, predates_details
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.image_changes import image_changes, lines_of
+from rosterd_ctl.planning.placement import place
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
+from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
+from rosterd_ctl.remote.serving import Serving
+from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.history import History
+
+
+class Action(Enum):
+    START = "start"
+    RESUME = "start its stopped container"
+    RESTART = "restart its container"
+    MIGRATE = "run once"
+    SWITCH = "switch"
+    REPLACE = "stop, and replace"
+
+    @property
+    def keeps_container(self) -> bool:
+        return self in (Action.RESUME, Action.RESTART)
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    action: Action
+    service: Service
+    replicas: Mapping[str, int]
+    """By the name of the host."""
+    apps: tuple[Step, ...] = ()
+    """The changed apps behind this site, in their order. They are replaced while its requests are held."""
+    proxies: tuple[str, ...] = ()
+    """The services that must find its new address. An app's own site is not among them."""
+
+    @property
+    def why_stopped_first(self) -> str:
+        if self.apps:
+            return f"it is one unit with {', '.join(app.service.name for app in self.apps)}"
+        return self.service.why_stopped_first
+
+    def __str__(self) -> str:
+        if self.action is Action.SWITCH and self.why_stopped_first:
+            return f"stop first, and hold requests, since {self.why_stopped_first}"
+        return self.action.value
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What the user asks for. `urls` are the project's hosts, and `named` the services on the command line."""
+
+    project: Project
+    urls: Sequence[str]
+    named: Collection[str] = ()
+    is_rollback: bool = False
+    runs_migrations: bool = True
+    inactive: Collection[str] = ()
+    """Services of the file that are left alone, since their profile is not on."""
+    config_hashes: Mapping[str, str] = field(default_factory=dict)
+    """What plain Compose would label each service's containers with."""
+    doubts: Sequence[str] = ()
+    """About the checkout. They stop no script."""
+    is_restart: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """`result` is the project that runs afterwards. `left` says why each service without a step has none."""
+
+    wanted: Definitions
+    result: Project
+    steps: Sequence[Step]
+    removed: Sequence[str]
+    left: Mapping[str, str]
+    behind: Sequence[str]
+    """Those of them that differ from the file."""
+    images: Sequence[str]
+    """A line for each change of image."""
+    notes: Sequence[str]
+    questions: Sequence[str]
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.steps and not self.removed
+
+    @property
+    def all_steps(self) -> list[Step]:
+        """With those of the apps, each before its site."""
+        return _with_apps(self.steps)
+
+    @property
+    def created(self) -> list[Service]:
+        return _created_by(self.all_steps)
+
+    def ended_drains(self, serving: Serving) -> Iterator[str]:
+        """A drain belongs to a container, so it ends when that is replaced."""
+        drained = {(server.service, server.host) for server in serving.servers if server.is_drained}
+        for step in self.all_steps:
+            for host in (host for host in step.replicas if (step.service.name, host) in drained):
+                yield (
+                    f"{step.service.name} is drained on {host}, and its new containers there get requests: "
+                    "drain them afterwards, or take that host out of x-rosterd.hosts"
+                )
+
+    def rows(self) -> Iterator[tuple[str, ...]]:
+        """Yield each service with its kind, its hosts, and what happens to it."""
+        happenings = {step.service.name: str(step) for step in self.all_steps} | dict(self.left)
+        project = self.wanted.project
+        for name, happening in happenings.items():
+            hosts = ", ".join(host.name for host in self.wanted.placement.hosts[name])
+            service = project.services[name]
+            yield name, APP if units.sites_of(project, service) else service.kind, hosts, happening
+        for name in self.removed:
+            yield name, "-", "-", "stop, and keep its volumes"
+
+
+def _with_apps(steps: Sequence[Step]) -> list[Step]:
+    return [part for step in steps for part in (*step.apps, step)]
+
+
+def _created_by(steps: Sequence[Step]) -> list[Service]:
+    return [step.service for step in steps if not step.action.keeps_container]
+
+
+def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
+    """Raises Refused, with all obstacles."""
+    return Planner(request, hosts, history).plan()
+
+
+def _to_deploy(project: Project, history: History) -> Project:
+    known_data = []
+    for name in project.services:
+        newest = history.project_with(name)
+        if newest and newest.services[name].kind is Kind.DATA:
+            known_data.append(name)
+    return units.with_apps(project, known_data)
+
+
+def _to_roll_back(target: Project, history: History) -> Project:
+    """Return the earlier project with today's data services."""
+    services = {name: _as_known_now(service, history.services.get(name)) for name, service in target.services.items()}
+    project = replace(target, services=services)
+    for service in (*services.values(), *history.services.values()):
+        if service.kind is Kind.DATA and (newest := history.project_with(service.name)):  # it may have been dropped
+            project = project.with_services_of(newest, [service.name])
+    return project
+
+
+def _as_known_now(earlier: Service, current: Service | None) -> Service:
+    """A key that corrects a guess holds for earlier releases too. And 0.5.0 has stored no upstreams."""
+    if current is None:
+        return earlier
+    if current.declared_kind in (APP, Kind.WORKER) and earlier.kind in (Kind.DATA, Kind.WORKER):
+        earlier = replace(earlier, kind=Kind.WORKER).with_options({"kind": current.declared_kind})
+    if current.upstreams and not earlier.upstreams:
+        earlier = earlier.with_options({"upstreams": current.upstreams})
+    return earlier
+
+
+class Planner:
+    def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
+        self._request, self._hosts, self._history = request, hosts, history
+        self._released = history.current or Project(request.project.name, {})
+        self._wanted = self._definitions()
+        self._project = self._wanted.project
+        self._services = self._project.services
+        self._placed = self._wanted.placement.hosts
+
+    def _definitions(self) -> Definitions:
+        request, hosts, history = self._request, self._hosts, self._history
+        prepared = _to_roll_back if request.is_rollback else _to_deploy
+        project = continued(prepared(request.project, history), hosts, history)
+        return Definitions(project, place(project, request.urls, hosts, history.layout))
+
+    def plan(self) -> Plan:
+        steps, removed = self._steps(), self._removed()
+        all_steps = _with_apps(steps)
+        self._refuse_obstacles(all_steps)
+        created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
+        untouched = [service for service in self._services.values() if service not in created]
+        outdated = [service for service in untouched if not self._is_current(service)]
+        behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
+        changes = image_changes(created, self._hosts, self._history)
+        downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
+        return Plan(
+            wanted=self._wanted,
+            result=self._result(untouched, outdated, removed),
+            steps=steps,
+            removed=removed,
+            left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
+            behind=[] if self._request.is_rollback else sorted(behind),
+            images=list(lines_of(changes)),
+            notes=list(dict.fromkeys(self._notes(created))),
+            questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
+        )
+
+    def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
+        """Return the project with each service that this release leaves alone as it was last released."""
+        as_released = set()
+        for service in outdated:
+            # A rollback has to know a database of plain Compose too, to lead the other hosts there.
+            is_running_data = service.kind is Kind.DATA and not self._is_missing(service)
+            if service.name in self._released.services or not is_running_data:
+                as_released.add(service.name)
+        for name in self._released.services.keys() - self._services.keys() - set(removed):
+            if any(host.of(name) for host in self._hosts):
+                as_released.add(name)
+        # A correction that is still waiting makes no new version, to which a rollback would return in vain.
+        services = dict(self._services)
+        for service in untouched:
+            if predates_details(service.name, self._hosts):
+                services[service.name] = service.without_details()
+        return replace(self._project, services=services).with_services_of(self._released, as_released)
+
+    # --- what differs ----------------------------------------------------------------------------------------------
+
+    def _is_missing(self, service: Service) -> bool:
+        if service.kind is Kind.MIGRATION:
+            return False
+        return not all(self._history.in_service(host, service.name) for host in self._placed[service.name])
+
+    def _is_current(self, service: Service) -> bool:
+        if service.kind is Kind.MIGRATION:
+            return self._has_run(service)
+        for host in self._hosts:
+            running = self._history.in_service(host, service.name)
+            if len(running) != self._replicas(service, host):
+                return False
+            if not all(self._matches(each, service, host) for each in running):
+                return False
+        return True
+
+    def _has_run(self, migration: Service) -> bool:
+        if released := self._released.services.get(migration.name):
+            return released.version == migration.version
+        (host,) = self._placed[migration.name]
+        completed = [each for each in host.of(migration.name) if each.has_completed]
+        return any(self._matches(each, migration, host) for each in completed)
+
+    def _matches(self, container: Container, service: Service, host: HostState) -> bool:
+        if container.release is None:
+            has_image = host.fingerprints.get(container.image_id) == service.image.fingerprint
+            has_shipped_files = any(mount.storage is Storage.SHIPPED for mount in service.mounts)
+            has_definition = container.labels.get(CONFIG_HASH, "") == self._request.config_hashes.get(service.name)
+            return has_image and has_definition and not has_shipped_files and not host.misplaced(container)
+        has_passed = service.kind is Kind.DATA or any(
+            each.number == container.release for each in self._history.standing
+        )
+        return has_passed and self._wanted.matches(container.labels, service, host)
+
+    def _replicas(self, service: Service, host: HostState) -> int:
+        """Without a number in the file, a service that was scaled by hand keeps its size."""
+        if host not in self._placed[service.name]:
+            return 0
+        if service.kind is Kind.MIGRATION or service.fixed_ports or "container_name" in service.definition:
+            return 1
+        released = self._released.services.get(service.name)
+        if service.replicas or (released and released.replicas):
+            return service.replicas or 1
+        versions = Counter((each.release, each.image_id) for each in host.running(service.name))
+        return max(versions.values(), default=1)
+
+    def _removed(self) -> list[str]:
+        if self._request.named:
+            return []
+        present = {each.service for host in self._hosts for each in host.containers}
+        if self._request.is_rollback:
+            present = set(filter(self._history.project_with, present))  # also what a partial release has left
+            migrations = (name for name, service in self._released.services.items() if service.kind is Kind.MIGRATION)
+            present -= {name for name in migrations if any(host.running(name) for host in self._hosts)}
+        return sorted(present - self._services.keys() - set(self._request.inactive))
+
+    # --- the steps -------------------------------------------------------------------------------------------------
+
+    def _steps(self) -> list[Step]:
+        """Go through the kinds in their order. A service comes after its migrations and its missing dependencies."""
+        steps: dict[str, Step] = {}
+        begun: set[str] = set()
+        due = [service for kind in Kind for service in self._project.of_kind(kind) if self._is_due(service)]
+
+        def add(service: Service) -> None:
+            if service.name in begun:
+                return
+            begun.add(service.name)
+            apps = self._changed_apps(service)
+            for earlier in self._before([*apps, service], due):
+                add(earlier)
+            # A missing app has started alone if something before its site depends on it.
+            inside = tuple(self._step(app, site=service.name) for app in apps if app.name not in begun)
+            begun.update(app.name for app in apps)
+            steps[service.name] = replace(self._step(service), apps=inside)
+
+        data = [service for service in due if service.kind is Kind.DATA]
+        needed = [needed for service in due for needed in self._prerequisites(service)]
+        migrations = [service for service in needed if service.kind is Kind.MIGRATION]
+        migrations += (service for service in due if service.kind is Kind.MIGRATION)
+        for service in (*data, *migrations, *filter(self._is_init_job, due), *due):
+            add(service)
+        return list(steps.values())
+
+    def _before(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
+        """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
+        for part in unit:
+            yield from (needed for needed in self._prerequisites(part) if needed not in unit)
+            for other in due:
+                if part.name in units.proxies_of(self._project, other) and not units.sites_of(self._project, other):
+                    yield other
+
+    def _step(self, service: Service, site: str = "") -> Step:
+        replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
+        proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
+        return Step(self._action(service), service, replicas, proxies=proxies)
+
+    def _is_init_job(self, service: Service) -> bool:
+        """With Compose it would start together with the sites, so an app may wait for it without saying so."""
+        if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
+            return False
+        # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
+        are_sites_up = not any(map(self._is_missing, self._project.of_kind(Kind.SITE)))
+        if are_sites_up and not units.is_named_as_job(service):
+            return False
+        return units.may_prepare_sites(self._project, service)
+
+    def _changed_apps(self, site: Service) -> list[Service]:
+        changed = {app.name: app for app in units.apps_of(self._project, site) if not self._is_current(app)}
+        order = TopologicalSorter({name: app.needs for name, app in changed.items()}).static_order()
+        return [changed[name] for name in order if name in changed]
+
+    def _prerequisites(self, service: Service) -> Iterator[Service]:
+        for needed in (self._services[name] for name in service.needs if name in self._services):
+            is_run = needed.kind is Kind.MIGRATION and self._request.runs_migrations
+            if is_run or self._is_missing(needed):
+                yield needed
+            else:
+                yield from filter(self._is_missing, self._prerequisites(needed))
+
+    def _is_due(self, service: Service) -> bool:
+        named = self._request.named
+        if any(not named or {service.name, app.name} & set(named) for app in self._changed_apps(service)):
+            return True
+        if named and service.name not in named:
+            return False
+        if service.kind is Kind.MIGRATION:
+            return self._request.runs_migrations and (bool(named) or not self._is_current(service))
+        if service.kind is Kind.DATA and not named:
+            return self._is_missing(service)
+        return not self._is_current(service)
+
+    def _action(self, service: Service) -> Action:
+        if service.kind is Kind.MIGRATION:
+            return Action.MIGRATE
+        is_protected = service.kind is Kind.DATA and service.name not in self._request.named
+        if is_protected and any(host.of(service.name) for host in self._hosts):
+            if not all(host.of(service.name) for host in self._placed[service.name]):
+                raise Refused(f"{service.name} has data, and new hosts: run `rosterctl deploy {service.name}` first")
+            return Action.RESUME
+        if not any(host.running(service.name) for host in self._hosts):
+            return Action.START
+        return Action.SWITCH if service.kind is Kind.SITE else Action.REPLACE
+
+    # --- what the user is told -------------------------------------------------------------------------------------
+
+    def _dangers_to_data(self, step: Step) -> Iterator[str]:
+        service = step.service
+        for host in self._placed[service.name]:
+            if step.action.keeps_container:
+                for container in host.of(service.name):
+                    yield from checks.missing_data(container.mounts.values(), host)
+                continue
+            yield from checks.missing_data(self._wanted.mounts(service, host), host)
+            has_other_image = host.data_images.get(service.name) not in (None, service.image.fingerprint)
+            if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
+                yield f"it is gone, and another image has run on its data: run `rosterctl deploy {service.name}`"
+
+    def _refuse_obstacles(self, steps: Sequence[Step]) -> None:
+        created = _created_by(steps)
+        names = {each.name for each in created}
+        obstacles = [f"{step.service.name}: {danger}" for step in steps for danger in self._dangers_to_data(step)]
+        known = {*self._services, *self._request.inactive}
+        departing = [(host, each) for host in self._hosts for each in host.containers if each.service not in known]
+        for service in created:
+            if not any(host.of(service.name) for host in self._hosts):
+                obstacles += (
+                    f"{service.name}: {each}" for each in checks.of_renaming(self._wanted, service, departing)
+                )
+            obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
+            obstacles += (f"{service.name}: {lost}" for lost in self._lost_variables(service))
+            for host in self._placed[service.name]:
+                obstacles += (
+                    f"{service.name}: {each}" for each in checks.obstacles(self._wanted, service, host, names)
+                )
+        if obstacles:
+            raise Refused("\n".join(dict.fromkeys(obstacles)))
+
+    def _lost_variables(self, service: Service) -> Iterator[str]:
+        """A rollback, and a deploy to this machine's own engine, only ask about them."""
+        if not self._request.is_rollback and any(host.url for host in self._hosts):
+            yield from checks.lost_variables(service, self._hosts, self._released.services.get(service.name))
+
+    def _left_on_old_image(self, created: Sequence[Service]) -> set[str]:
+        """Return the services of other profiles that run an image which this release replaces."""
+        replaced = {
+            container.image_id
+            for service in created
+            for host in self._hosts
+            for container in host.running(service.name)
+            if host.fingerprints.get(container.image_id) != service.image.fingerprint
+        }
+        running = (each for host in self._hosts for name in self._request.inactive for each in host.running(name))
+        return {each.service for each in running if each.image_id in replaced}
+
+    def _why_left(self, service: Service) -> str:
+        if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
+            return "left alone by a rollback"
+        if self._is_current(service):
+            return "unchanged"
+        return f"differs, and stays as it is: `rosterctl deploy {service.name}` applies the change"
+
+    def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
+        yield from drift(self._hosts, self._history)
+        for name, guess in units.guesses(self._project):
+            if not self._is_current(self._services[name]):
+                yield f"{name} {guess}"
+        for name in sorted(self._request.inactive):
+            if any(host.running(name) for host in self._hosts):
+                yield f"{name} runs, and stays as it is: to release it too, give its --profile"
+        if any(service.kind is Kind.SITE for service in created):
+            for job in filter(self._is_init_job, created):
+                yield f"{job.name} may be an init job, and starts before the sites. If it needs one, add a depends_on"
+        yield from notes.of_services(self._wanted, created, self._history)
+        yield from notes.of_unused_hosts(self._wanted, [host for host in self._hosts if host.url in self._request.urls])
+
+    def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
+        layout = self._history.layout
+        for service in created:
+            released = self._released.services.get(service.name)
+            changes = list(checks.questions(self._project.name, service, self._hosts, released))
+            for host in self._hosts:
+                if host in self._placed[service.name]:
+                    changes += checks.questions_of_data(self._wanted, service, host)
+                elif host.running(service.name):
+                    changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
+            yield from (f"{service.name}: {each}" for each in changes)
+            left = set(layout.data_hosts.get(service.name, ())) - {host.name for host in self._placed[service.name]}
+            if left and self._project.data_of(service):
+                yield f"{service.name} leaves {min(left)}, and its data there is not copied"
+        for name in removed:
+            yield f"{name} is not part of this release, and is stopped; its volumes stay"
+        for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
+            yield (
+                f"{name} has left the file and does not respond: what is replaced is retired there. "
+                f"If it has a balancer, give --skip-balancer {name}"
+            )

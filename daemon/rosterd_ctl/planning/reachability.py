@@ -1,0 +1,71 @@
+"""Whether a service can connect to those that run on other hosts. Pure.
+
+Docker's networks end at their host. So the name of such a service leads to its host, where its port is published.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import Kind, Project, Service
+from rosterd_ctl.remote.running import HostState
+
+
+def obstacles(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+    """Yield the failing connections that the Compose file names."""
+    for other in wanted.remote_needs(service, host):
+        if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
+            continue  # nothing listens there, so this is only an order of starts
+        if _remedy_of_ports(wanted, other, started):
+            yield _problem(wanted, service, host, other, started)
+
+
+def warnings(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+    """Yield the other ones, since an app may have the name of its database in its source."""
+    for other in wanted.remote_peers(service, host):
+        if _may_dial(wanted.project, service, other) and (problem := _problem(wanted, service, host, other, started)):
+            yield problem
+
+
+def _may_dial(project: Project, service: Service, other: Service) -> bool:
+    if service.name in units.sites_of(project, other) or (service.uses(other.name) and other.offered_ports):
+        return True
+    if service.kind is Kind.DATA:
+        return False
+    # A worker has the ports of the image that it shares with a site, but does not listen on them.
+    has_own_image = all(site.image.fingerprint != other.image.fingerprint for site in project.of_kind(Kind.SITE))
+    return other.kind is Kind.DATA or (has_own_image and bool(other.offered_ports))
+
+
+def _problem(wanted: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]) -> str:
+    project, remedies = wanted.project, []
+    if remedy := _remedy_of_ports(wanted, other, started):
+        remedies.append(remedy)
+    for end in (service, other):
+        networks = [project.networks[key] for key in end.definition.get("networks", ())]
+        if networks and all(network.get("internal") for network in networks):
+            remedies.append(f"add {end.name} to a network that is not `internal`")
+    if not remedies:
+        return ""
+    there = wanted.placement.hosts[other.name][0]
+    problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
+    if service.name in units.sites_of(project, other) and not other.hosts and not project.data_of(other):
+        problem += f". To run {other.name} on each host of the site instead, set its x-rosterd.kind: app"
+    elif service.name in units.sites_of(project, other):
+        problem += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
+    return problem
+
+
+def _remedy_of_ports(wanted: Definitions, other: Service, started: Collection[str]) -> str:
+    there = wanted.placement.hosts[other.name][0]
+    applied = [port for container in there.present(other.name) for port in container.ports]
+    if not other.publishes_at(there.address):
+        number = next(iter(other.offered_ports), "PORT")
+        return f'give {other.name} `ports: ["{there.address}:{number}:{number}"]`, if that is private'
+    if other.renumbers_ports:
+        return f"let {other.name} listen on the port that it publishes, and write that number on both sides"
+    if other.name not in started and not any(port.listens_at(there.address) for port in applied):
+        return f"run `rosterctl deploy {other.name}` first, which restarts it with its published port"
+    return ""

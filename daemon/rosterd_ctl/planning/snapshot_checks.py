@@ -1,0 +1,106 @@
+"""What a site's snapshot covers, and what stands in its way. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.project import units
+from rosterd_ctl.project.model import EXTENSION, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.remote.running import Container, HostState, lock_of
+
+
+def unit_of(project: Project, site: Service) -> list[Service]:
+    """Return the services whose data is copied together."""
+    return [*units.apps_of(project, site), site]
+
+
+def sources_of(mounts: Iterable[Mount]) -> list[str]:
+    """Return the volumes and paths to copy. One that lies in another is copied with that."""
+    sources = {mount.source for mount in mounts if mount.holds_data and mount.source}
+    return sorted(source for source in sources if not _lies_in(source, sources - {source}))
+
+
+def planned_sources(wanted: Definitions, site: Service, host: HostState) -> list[str]:
+    return sources_of(
+        mount for part in _on(wanted, unit_of(wanted.project, site), host) for mount in wanted.mounts(part, host)
+    )
+
+
+def has_mounted(container: Container, sources: Collection[str]) -> bool:
+    return any(_lies_in(mount.source, sources) for mount in container.mounts.values())
+
+
+def writers(project: str, containers: Iterable[Container], sources: Collection[str]) -> list[Container]:
+    running = (container for container in containers if container.is_running and container.name != lock_of(project))
+    return [container for container in running if _may_write(container.mounts.values(), sources)]
+
+
+def obstacles(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    if not service.takes_snapshot:
+        return
+    unit = unit_of(wanted.project, service)
+    causes = [cause for part in unit for cause in _foreign_mounts(wanted.project, part, host)]
+    for cause in causes or _other_writers(wanted, unit, planned_sources(wanted, service, host), host):
+        yield f"{cause}, or remove {EXTENSION}.snapshot"
+
+
+def bypass(project: Project, site: Service) -> str:
+    """Return how a write can reach a site while the balancers hold its requests; empty if none can."""
+    unit = unit_of(project, site)
+    others = [other for other in project.services.values() if other not in unit and other.kind is not Kind.MIGRATION]
+    for part in unit:
+        if part.definition.get("ports"):
+            return f"{part.name} publishes a port"
+        has_external = any(project.networks[key].get("external") for key in part.definition.get("networks", ()))
+        if has_external or part.definition.get("network_mode", "none") != "none":
+            return f"{part.name} is on a network that is not the project's own"
+        for other in others:
+            if other.uses(part.name) or part.name in other.attached_to:
+                return f"{other.name} uses {part.name} directly"
+    return ""
+
+
+def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iterator[str]:
+    """Programs that no release sees may write these."""
+    if service.definition.get("volumes_from"):
+        yield "a snapshot does not cover `volumes_from`: name those volumes under `volumes`"
+    for mount in (mount for mount in service.mounts if mount.holds_data):
+        remedy = "mount it with :ro, move its data into a plain volume of the project"
+        if mount.storage is Storage.PATH:
+            yield f"a snapshot cannot take back the host path {mount.source}: {remedy}"
+        elif mount.storage is Storage.VOLUME and mount.source:
+            volume, present = project.volumes[mount.source], host.volumes.get(mount.source, {})
+            drivers = {volume.get("driver", "local"), present.get("Driver", "local")}
+            if volume.get("external"):
+                yield f"a snapshot cannot take back the external volume {mount.source}: {remedy}"
+            elif drivers != {"local"} or volume.get("driver_opts") or present.get("Options"):
+                yield f"a snapshot cannot take back {mount.source}, which has a driver or its options: {remedy}"
+
+
+def _other_writers(wanted: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
+    known = {part.name for part in unit}
+    for other in _on(wanted, wanted.project.services.values(), host):
+        if other in unit or not _may_write(wanted.mounts(other, host), sources):
+            continue
+        known.add(other.name)
+        if other.kind is Kind.MIGRATION:
+            yield f"{other.name} would change its data before the snapshot: run that command at the site's start"
+        else:
+            yield f"a snapshot would take back what {other.name} writes to its data: give that mount :ro"
+    siblings = (container for container in host.containers if container.service not in known)
+    for container in writers(wanted.project.name, (*siblings, *host.neighbours), sources):
+        yield f"{container.name} on {host.name} may write its data too: stop that container"
+
+
+def _on(wanted: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:
+    return [service for service in services if host in wanted.placement.hosts[service.name]]
+
+
+def _may_write(mounts: Iterable[Mount], sources: Collection[str]) -> bool:
+    written = sources_of(mounts)
+    return any(_lies_in(path, sources) for path in written) or any(_lies_in(path, written) for path in sources)
+
+
+def _lies_in(source: str, others: Iterable[str]) -> bool:
+    return any(f"{source}/".startswith(f"{other.rstrip('/')}/") for other in others)

@@ -1,1 +1,0 @@
-"""Releases: their plan, their rollout, and their history."""

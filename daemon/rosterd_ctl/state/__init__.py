@@ -1,0 +1,1 @@
+"""What the hosts have of a project: its history, its ledger and its containers."""

@@ -1,0 +1,95 @@
+"""How the hosts differ from the last kept release, as after a `docker compose up` or a crash. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import docker_on
+from rosterd_ctl.project.model import Kind
+from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.state.history import History
+
+PARTLY_DOWN: Final = (
+    "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` then starts it again"
+)
+
+
+def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
+    if is_down(hosts, history):
+        return
+    for host in hosts:
+        yield from _misplaced_data(host)
+    differences = list(_differences(hosts, history, skipped))
+    if differences and _was_taken_down(hosts, history):
+        yield PARTLY_DOWN  # the remedy of each difference would start the project
+    else:
+        yield from differences
+
+
+def is_down(hosts: Sequence[HostState], history: History) -> bool:
+    return _was_taken_down(hosts, history) and not any(host.containers for host in hosts)
+
+
+def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
+    """A nightly restart or job must not bring back a part of what `down` was to remove."""
+    if _was_taken_down(hosts, history):
+        raise Refused(PARTLY_DOWN)
+
+
+def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
+    last = max((release.number for release in history.releases if release.stands or release.outcome.is_open), default=0)
+    return any(host.down_after is not None and host.down_after >= last for host in hosts)
+
+
+def _differences(hosts: Sequence[HostState], history: History, skipped: Collection[str]) -> Iterator[str]:
+    if release := history.unfinished:
+        yield f"release {release.number} by {release.person} is unfinished: if its run has died, run `rosterctl deploy`"
+    elif history.current:
+        for name, service in history.current.services.items():
+            if service.kind is not Kind.MIGRATION and name not in skipped:
+                yield from _missing(name, hosts, history)
+                yield from _of_running(name, hosts, history)
+
+
+def of_retired(container: Container, host: str) -> str:
+    state = "still runs" if container.is_running else "is left of"
+    return f"{container.name} on {host} {state} {container.origin}, and is retired: `rosterctl deploy` removes it"
+
+
+def _misplaced_data(host: HostState) -> Iterator[str]:
+    for container in host.containers:
+        for target, recorded in host.misplaced(container).items():
+            yield (
+                f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
+                f"{recorded}: run {docker_on(host.url, 'rm', '--force', container.name)}, and then `rosterctl deploy`"
+            )
+
+
+def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    serving = {host.name for host in hosts if history.in_service(host, service)}
+    expected, reached = set(history.hosts_of(service)), {host.name for host in hosts}
+    if unseen := sorted(expected - reached):
+        yield f"{service} may not be running on {', '.join(unseen)}, which was not reached"
+        if expected.isdisjoint(reached):
+            return
+    if not serving and any(host.of(service) for host in hosts):
+        yield f"{service} is not running: `rosterctl restart {service}` starts it"
+    elif not serving:
+        yield f"{service} is not running: `rosterctl deploy` starts it"
+    elif lacking := sorted((expected & reached) - serving):
+        yield f"{service} is not running on {', '.join(lacking)}: `rosterctl deploy` starts it"
+
+
+def _of_running(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    last_start = None if history.services[service].kind is Kind.DATA else history.last_start_of(service)
+    for host in hosts:
+        for container in host.running(service):
+            where = f"{container.name} on {host.name}"
+            if container.status != "running":
+                yield f"{where} is {container.status}: see `rosterctl logs {service}`"
+            elif container.health == "unhealthy":
+                yield f"{where} is unhealthy: see `rosterctl logs {service}`"
+            if last_start and container.release != last_start.number:
+                yield f"{where} is not of release {history.standing[-1].number}: `rosterctl deploy` replaces it"

@@ -1,0 +1,162 @@
+"""What rosterctl has seen on the hosts, and needs once it is gone: containers, and the places of data. Pure.
+
+These types are the format of `ledger.json`, beside the history. A field may be added with a default, and never renamed.
+The ledger may be missing or behind, since 0.5.0 does not write it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from pydantic import TypeAdapter
+
+from rosterd_ctl.project.model import Kind, Storage
+from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.state.history import History
+from rosterd_ctl.state.history_format import parsed
+
+VERSION: Final = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Replica:
+    """A container, by its short id."""
+
+    id: str
+    host: str
+    service: str
+    release: int | None = None
+    restart_policy: dict[str, Any] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, host: str, container: Container) -> Replica:
+        return cls(container.short_id, host, container.service, container.release, container.restart_policy)
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """Where a release began, and what it was to start."""
+
+    release: int = 0
+    before: tuple[Replica, ...] = ()
+    """The containers that ran."""
+    replicas: dict[str, dict[str, int]] = field(default_factory=dict)
+    """The number of new containers, by service and host."""
+    excused: tuple[str, ...] = ()
+    """The services that were down already."""
+    failures: tuple[str, ...] = ()
+    """Why it has failed, if it runs all the same."""
+
+
+@dataclass(frozen=True, slots=True)
+class Data:
+    """The volume or path at each writable target of a service, and the fingerprint of the image that ran on them."""
+
+    sources: dict[str, str]
+    image: str = ""
+    image_date: str = ""
+
+    @classmethod
+    def of(cls, container: Container, host: HostState) -> Data:
+        mounts = (mount for mount in container.mounts.values() if mount.holds_data)
+        sources = {mount.target: mount.source for mount in mounts if mount.source not in host.untouched}
+        image = host.fingerprints.get(container.image_id, "")
+        return cls(sources, image, host.image_dates.get(image, ""))
+
+
+@dataclass(frozen=True, slots=True)
+class Ledger:
+    version: int = VERSION
+    serial: int = 0
+    attempt: Attempt = field(default_factory=Attempt)
+    urls: dict[str, str] = field(default_factory=dict)
+    """Also of the hosts that have left the Compose file."""
+    replicas: tuple[Replica, ...] = ()
+    retired: tuple[Replica, ...] = ()
+    """These have lost a verdict, and could not be removed."""
+    data: dict[str, dict[str, Data]] = field(default_factory=dict)
+    """By host and service."""
+    down_after: int | None = None
+    """The last release before the latest `rosterctl down`."""
+    anonymous_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Those of the containers that `down` has removed, by host."""
+
+    @property
+    def last_release(self) -> int:
+        """A later one was made by 0.5.0, and may have moved data."""
+        return max(self.attempt.release, self.down_after or 0)
+
+    def with_hosts(self, hosts: Sequence[HostState]) -> Ledger:
+        """Record what these hosts have. What is known of the others stays."""
+        urls = {host.name: host.url for host in hosts}
+        replicas = [replica for replica in self.replicas if replica.host not in urls]
+        data = dict(self.data)
+        for host in hosts:
+            replicas += (Replica.of(host.name, container) for container in host.containers)
+            data[host.name] = _with_data_in_use(self.data.get(host.name, {}), host)
+        return replace(self, urls=self.urls | urls, replicas=tuple(replicas), data=data)
+
+    def with_replicas(self, replicas: Iterable[Replica]) -> Ledger:
+        known = {replica.id for replica in (*self.replicas, *self.retired)}
+        return replace(self, replicas=(*self.replicas, *(replica for replica in replicas if replica.id not in known)))
+
+    def with_retired(self, losers: Iterable[Replica]) -> Ledger:
+        retired = {replica.id: replica for replica in (*self.retired, *losers)}
+        replicas = tuple(replica for replica in self.replicas if replica.id not in retired)
+        return replace(self, replicas=replicas, retired=tuple(retired.values()))
+
+    def without_retired_on(self, hosts: Collection[str]) -> Ledger:
+        return replace(self, retired=tuple(replica for replica in self.retired if replica.host not in hosts))
+
+
+def _with_data_in_use(recorded: dict[str, Data], host: HostState) -> dict[str, Data]:
+    data = dict(recorded)
+    for container in host.containers:
+        # Plain Compose may have started it on another folder, which must not become the right one.
+        is_foreign = container.release is None and container.service in recorded
+        if container.is_running and not is_foreign:
+            data[container.service] = Data.of(container, host)
+    return data
+
+
+def merged(copies: Sequence[Ledger], history: History) -> Ledger:
+    """Return the newest copy, with what any host knows to be retired, and what the history knows better."""
+    ledger = max(copies, key=lambda copy: (copy.last_release, copy.serial))
+    for copy in copies:
+        ledger = replace(ledger.with_retired(copy.retired), urls=copy.urls | ledger.urls)
+    outdated = {name for release in history.standing if release.number > ledger.last_release for name in release.hosts}
+    data = _data_in(history)
+    for host, recorded in ledger.data.items():
+        data.setdefault(host, {}).update({name: recorded[name] for name in recorded.keys() - outdated})
+    return replace(ledger, data=data, urls=ledger.urls | history.layout.urls)
+
+
+def _data_in(history: History) -> dict[str, dict[str, Data]]:
+    """A history names all data but the anonymous volumes."""
+    data: dict[str, dict[str, Data]] = {}
+    for service in history.services.values():
+        if service.kind is Kind.MIGRATION:
+            continue
+        for host in history.hosts_of(service.name):
+            paths, sources = history.layout.paths.get(host, {}), {}
+            for mount in (mount for mount in service.mounts if mount.holds_data and mount.source):
+                if mount.storage in (Storage.VOLUME, Storage.PATH):
+                    sources[mount.target] = mount.source
+                elif mount.storage is Storage.DATA and mount.source in paths:
+                    sources[mount.target] = paths[mount.source]
+            data.setdefault(host, {})[service.name] = Data(sources)
+    return data
+
+
+_FORMAT: Final = TypeAdapter(Ledger)
+
+
+def text_of(ledger: Ledger) -> str:
+    return _FORMAT.dump_json(ledger, indent=1).decode()
+
+
+def ledger_in(content: bytes, where: str) -> Ledger:
+    """Raises Refused."""
+    return parsed(_FORMAT, VERSION, content, where)

@@ -1,0 +1,146 @@
+"""Reads what the hosts have of a project."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from docker.errors import APIError
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.project.model import Document, Storage
+from rosterd_ctl.project.sources import SEEDED_AT
+from rosterd_ctl.remote.balancer import serving
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.images import date_of, fingerprint_of
+from rosterd_ctl.remote.running import PROJECT, ROOT, Container, HostState, environment_in, folder_of, neighbour_in
+from rosterd_ctl.state.history import History, newest
+from rosterd_ctl.state.history_format import history_in
+from rosterd_ctl.state.ledger import Ledger, ledger_in, merged
+from rosterd_node.registrar.guard import HISTORY, LEDGER
+
+Reach = Callable[[Sequence[str]], list[Host]]
+"""Connects to the members at these URLs. Raises Refused."""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    states: list[HostState]
+    history: History
+    ledger: Ledger
+
+
+def survey(hosts: Sequence[Host], project: str) -> Survey:
+    found = dict(zip(hosts, in_parallel(lambda host: _read(host, project), hosts), strict=True))
+    history = newest(copy for _, copy, _ in found.values())
+    ledger = merged([copy for _, _, copy in found.values()], history)
+    return Survey(in_parallel(lambda host: _with_ledger(host, found[host][0], ledger), hosts), history, ledger)
+
+
+def state_of(host: Host, project: str, ledger: Ledger) -> HostState:
+    """Read a host again, while this run has the lock and with it the newest ledger."""
+    state, _, _ = _read(host, project)
+    return _with_ledger(host, state, ledger)
+
+
+def refreshed(state: HostState, host: Host, project: str, ledger: Ledger) -> HostState:
+    return replace(state, containers=_unretired(host.containers(project), ledger), now=host.engine.now())
+
+
+def _unretired(containers: Sequence[Container], ledger: Ledger) -> tuple[Container, ...]:
+    retired = {replica.id for replica in ledger.retired}
+    return tuple(container for container in containers if container.short_id not in retired)
+
+
+def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
+    with contextlib.suppress(APIError):  # a prune takes the container through which the files are read
+        return _read_once(host, project)
+    return _read_once(host, project)
+
+
+def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
+    engine, folder = host.engine, folder_of(project)
+    containers = host.containers(project)
+    with engine.mounted(host.image, ROOT) as window:
+        history, ledger = records_in(host, window, project)
+        paths = {mount.source for container in containers for mount in container.mounts.values()}
+        paths.update(history.layout.paths.get(host.name, {}).values())
+        seeded = [path for path in paths if path.startswith(f"{folder}/{Storage.SEEDED}/")]
+        untouched = frozenset(path for path in seeded if host.changed_at(window, path) in (SEEDED_AT, None))
+    image_ids = {container.image_id for container in containers}
+    images = {image_id: image for image_id in image_ids if (image := engine.image(image_id))}
+    everything = map(neighbour_in, engine.api.containers(all=True))
+    state = HostState(
+        name=host.name,
+        url=host.url,
+        address=host.address,
+        has_balancer=bool(host.settings),
+        containers=tuple(containers),
+        neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
+        fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
+        image_environments={image_id: environment_in(image) for image_id, image in images.items()},
+        image_dates=_image_dates(host, project, history, images.values()),
+        volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
+        networks={network["Name"]: network for network in engine.api.networks()},
+        untouched=untouched,
+        now=engine.now(),
+    )
+    return state, history, ledger
+
+
+def records_in(host: Host, window: str, project: str) -> tuple[History, Ledger]:
+    folder, history, ledger = folder_of(project), History(), Ledger()
+    if (content := host.engine.read(window, f"{folder}/{HISTORY}")) is not None:
+        history = history_in(content, f"{folder}/{HISTORY} on {host.name}")
+    if (content := host.engine.read(window, f"{folder}/{LEDGER}")) is not None:
+        ledger = ledger_in(content, f"{folder}/{LEDGER} on {host.name}")
+    return history, ledger
+
+
+def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Document]) -> dict[str, str]:
+    """A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date."""
+    dates = {fingerprint_of(image): date_of(image) for image in in_use}
+    for name, service in history.services.items():
+        is_unused = host.name in history.hosts_of(name) and service.image.fingerprint not in dates
+        if is_unused and (image := host.engine.image(service.image.tag_in(project))):
+            dates[service.image.fingerprint] = date_of(image)
+    return dates
+
+
+def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
+    """Leave out the retired containers, and add where the data should be."""
+    recorded = ledger.data.get(host.name, {})
+    sources = {source for data in recorded.values() for source in data.sources.values()}
+    paths = {source for source in sources if source.startswith("/")}
+    return replace(
+        state,
+        containers=_unretired(state.containers, ledger),
+        data={service: data.sources for service, data in recorded.items()},
+        data_images={service: data.image for service, data in recorded.items() if data.image},
+        image_dates={data.image: data.image_date for data in recorded.values()} | dict(state.image_dates),
+        missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
+        down_after=ledger.down_after,
+    )
+
+
+def former_host(name: str, url: str, reach: Reach) -> list[Host]:
+    """Return a host that has left the Compose file, if it responds and its URL has not passed to another one."""
+    with contextlib.suppress(Refused):
+        return [host for host in reach([url]) if host.name == name]
+    return []
+
+
+def returned_hosts(hosts: Sequence[Host], project: str, ledger: Ledger, reach: Reach) -> list[Host]:
+    """Connect to the further hosts that had containers. Only live ones are tried, since a dead one takes long."""
+    names = {replica.host for replica in (*ledger.replicas, *ledger.retired)} - {host.name for host in hosts}
+    if names:
+        names &= serving(hosts, project).alive_hosts
+    return [host for name in sorted(names) for host in former_host(name, ledger.urls[name], reach)]
+
+
+def retired_on(hosts: Sequence[Host], project: str, ledger: Ledger) -> Iterator[tuple[Host, Container]]:
+    for host in hosts:
+        if retired := {replica.id for replica in ledger.retired if replica.host == host.name}:
+            yield from ((host, container) for container in host.containers(project) if container.short_id in retired)

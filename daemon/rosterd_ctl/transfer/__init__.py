@@ -1,0 +1,1 @@
+"""Brings the images, files and folders of a release to the hosts."""

@@ -1,0 +1,119 @@
+"""Gives a host the images and files of a release, from this machine or from another host, and prunes old ones."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.placement import shipped_path
+from rosterd_ctl.project.model import RELEASE_IMAGES, Image, Mount, Service
+from rosterd_ctl.remote import images
+from rosterd_ctl.remote.engine import FAILURES, Engine
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.running import HostState
+from rosterd_ctl.state.history import History
+from rosterd_ctl.transfer.files import ship
+from rosterd_ctl.transfer.folders import prepare_folders
+from rosterd_ctl.transfer.preflight import require_creatable
+
+SENT_IMAGES: Final = "rosterd.invalid/sent"
+"""Their names on this machine. Without one, the next build would drop an image that a pruned host may need again."""
+
+_REMEDY: Final = "check out that release's commit, and deploy it"
+
+
+class Supplies:
+    """`local` returns this machine's engine. `built` has its images by fingerprint, and `archives` files by digest."""
+
+    def __init__(self, project: str, hosts: Sequence[Host], local: Callable[[], Engine]) -> None:
+        self._project, self.hosts, self.local = project, hosts, local
+        self.built: Mapping[str, str] = {}
+        self.archives: dict[str, bytes] = {}
+
+    def require(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        """Raises Refused if anything that these services need is lost, or if their containers cannot be created."""
+        for service in services:
+            self._find_image(service.image)
+            for _, mount in self._files_of(wanted, service):
+                self._find_files(mount)
+        require_creatable(wanted, services, self.hosts)
+
+    def user_of(self, service: Service) -> tuple[int, int]:
+        return images.ids_of_user(*self._find_image(service.image), service.definition.get("user", ""))
+
+    def send(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        self.send_images(wanted, services)
+        self.send_files(wanted, services)
+
+    def send_images(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        hosts = {host.name: host for host in self.hosts}
+        for fingerprint, image in {service.image.fingerprint: service.image for service in services}.items():
+            users = [service.name for service in services if service.image.fingerprint == fingerprint]
+            engines = {host.name: hosts[host.name].engine for name in users for host in wanted.placement.hosts[name]}
+            source, reference = self._find_image(image)
+            is_host = any(source is host.engine for host in self.hosts)
+            source.tag(reference, f"{RELEASE_IMAGES if is_host else SENT_IMAGES}:{self._project}.{fingerprint}")
+            images.send(source, reference, engines, image.tag_in(self._project), f"the image of {', '.join(users)}")
+
+    def send_files(self, wanted: Definitions, services: Sequence[Service]) -> None:
+        hosts = {host.name: host for host in self.hosts}
+        for service in services:
+            for state, mount in self._files_of(wanted, service):
+                ship(hosts[state.name], self._project, service, mount, self._find_files(mount))
+        prepare_folders(wanted, services, self.hosts)
+
+    def prune(self, history: History, locks: Sequence[Lock]) -> None:
+        """Remove the images and files to which no rollback can return."""
+        services = [service for release in history.releases for service in release.services.values()]
+        fingerprints = {service.image.fingerprint for service in services}
+        for lock in locks:
+            self._untag_others(lock.host.engine, RELEASE_IMAGES, fingerprints)
+            lock.tell(shipped=sorted({mount.digest for service in services for mount in service.mounts}))
+        if self.built:
+            self._untag_others(self.local(), SENT_IMAGES, fingerprints)
+
+    def _untag_others(self, engine: Engine, repository: str, needed: Collection[str]) -> None:
+        for fingerprint in tagged_on(engine, self._project, repository).difference(needed):
+            engine.untag(f"{repository}:{self._project}.{fingerprint}")
+
+    def _files_of(self, wanted: Definitions, service: Service) -> Iterator[tuple[HostState, Mount]]:
+        """Yield each source that travels, with its host."""
+        for host in wanted.placement.hosts[service.name]:
+            for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+                if placed.source == shipped_path(self._project, mount):
+                    yield host, mount
+
+    def _find_image(self, image: Image) -> tuple[Engine, str]:
+        if image.fingerprint in self.built:
+            return self.local(), self.built[image.fingerprint]
+        tag = image.tag_in(self._project)
+        for host in self.hosts:
+            with contextlib.suppress(*FAILURES):  # another host may have it
+                if reference := images.find(host.engine, image.fingerprint, tag):
+                    return host.engine, reference
+        with contextlib.suppress(*FAILURES):  # a rollback needs no engine on this machine
+            sent = f"{SENT_IMAGES}:{self._project}.{image.fingerprint}"
+            if reference := images.find(self.local(), image.fingerprint, sent):
+                return self.local(), reference
+        raise Refused(f"neither a host nor this machine has the image {image} any more: {_REMEDY}")
+
+    def _find_files(self, mount: Mount) -> bytes:
+        digest, path = mount.digest, shipped_path(self._project, mount)
+        if digest in self.archives:
+            return self.archives[digest]
+        for host in self.hosts:
+            with contextlib.suppress(*FAILURES):
+                if archive := host.shipped(path):
+                    return self.archives.setdefault(digest, archive)
+        raise Refused(f"no host has {path} any more: {_REMEDY}")
+
+
+def tagged_on(engine: Engine, project: str, repository: str = RELEASE_IMAGES) -> set[str]:
+    """Return the fingerprints of the images that an engine keeps for a project."""
+    prefix = f"{repository}:{project}."
+    tags = (tag for image in engine.api.images(repository) for tag in image["RepoTags"] or ())
+    return {tag.removeprefix(prefix) for tag in tags if tag.startswith(prefix)}

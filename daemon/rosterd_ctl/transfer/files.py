@@ -1,0 +1,64 @@
+"""Puts a source that travels on a host, with the owner and the modes that its service needs."""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import tarfile
+
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning.placement import owned_path, shipped_path
+from rosterd_ctl.project.model import CONTENT, Mount, Service, Storage
+from rosterd_ctl.project.ownership import Ownership, ownership_of
+from rosterd_ctl.project.sources import SEEDED_AT
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import ROOT
+
+
+def ship(host: Host, project: str, service: Service, mount: Mount, archive: bytes) -> None:
+    owned, path = ownership_of(service, mount), owned_path(project, service, mount)
+    if owned is None:
+        host.ship(path, archive)
+        return
+    host.ship(path, _with_ownership(archive, posixpath.basename(path), owned))
+    if mount.storage is Storage.SHIPPED:
+        host.ship(shipped_path(project, mount), archive)  # a rollback looks for it there
+    elif _is_unwritten_and_closed(host, path, owned):
+        _hand_over(host, path, owned)
+
+
+def _with_ownership(archive: bytes, name: str, owned: Ownership) -> bytes:
+    changed = io.BytesIO()
+    with tarfile.open(fileobj=io.BytesIO(archive)) as source, tarfile.open(fileobj=changed, mode="w") as tar:
+        for entry in source:
+            content = source.extractfile(entry) if entry.isfile() else None
+            if entry.name in owned.modes:
+                entry.uid, entry.gid, entry.mode = owned.uid, owned.gid, owned.modes[entry.name]
+            entry.name = name + entry.name.removeprefix(CONTENT)
+            entry.pax_headers = {}  # they would override a long name or a large uid
+            tar.addfile(entry, content)
+    return changed.getvalue()
+
+
+def _is_unwritten_and_closed(host: Host, path: str, owned: Ownership) -> bool:
+    """Return whether an earlier release has left a seeded file that this one could not use."""
+    with host.engine.mounted(host.image, ROOT) as window:
+        archive = host.changed_at(window, path) == SEEDED_AT and host.engine.archive(window, path)
+    if not archive:
+        return False
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        return any(entry.uid != owned.uid or owned.modes[CONTENT] & ~entry.mode for entry in tar)
+
+
+def _hand_over(host: Host, path: str, owned: Ownership) -> None:
+    """The old version has this very file mounted, so it is changed in place, and stays readable."""
+    api = host.engine.api
+    script = f"chown {owned.uid}:{owned.gid} /file && chmod {owned.modes[CONTENT] | 0o444:o} /file"
+    config = api.create_host_config(binds=[f"{path}:/file"], network_mode="none", security_opt=["label=disable"])
+    container = api.create_container(host.image, entrypoint=["sh", "-c", script], user="0", host_config=config)["Id"]
+    try:
+        api.start(container)
+        if api.wait(container)["StatusCode"]:
+            raise CtlError(f"cannot change the owner of {path} on {host.name}: run `chown {owned.uid}` on it there")
+    finally:
+        api.remove_container(container, v=True, force=True)

@@ -1,0 +1,48 @@
+"""Gives a new data folder to the user who writes it. Docker would create it for root."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.project.model import Service, Storage
+from rosterd_ctl.remote import images
+from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.running import folder_of
+
+
+def prepare_folders(wanted: Definitions, services: Sequence[Service], hosts: Sequence[Host]) -> None:
+    """The hosts must have the images already."""
+    for host in hosts:
+        writers: dict[str, list[tuple[int, int]]] = defaultdict(list)
+        for service in services:
+            for device in _new_devices(wanted, service, host):
+                host.give_folder(device, (0, 0), 0o755)
+            if paths := _written_folders(wanted, service, host):
+                image = service.image.tag_in(wanted.project.name)
+                uid, gid = images.ids_of_user(host.engine, image, service.definition.get("user", ""))
+                for path in paths if uid else ():
+                    writers[path].append((uid, gid))
+        for path, users in sorted(writers.items()):
+            # On the host, only root can enter the project's folder.
+            mode = 0o777 if len({uid for uid, _ in users}) > 1 else 0o755
+            host.give_folder(path, users[0], mode)
+
+
+def _new_devices(wanted: Definitions, service: Service, host: Host) -> list[str]:
+    """Docker does not create the folder behind a volume."""
+    states = [state for state in wanted.placement.hosts[service.name] if state.name == host.name]
+    return [device for state in states for mount in service.mounts if (device := wanted.new_device(mount, state))]
+
+
+def _written_folders(wanted: Definitions, service: Service, host: Host) -> list[str]:
+    """Leave out a folder that plain Compose has made, and one that is lost."""
+    own = f"{folder_of(wanted.project.name)}/{Storage.DATA}/"
+    paths: list[str] = []
+    for state in wanted.placement.hosts[service.name]:
+        if state.name == host.name:
+            written = (mount.source for mount in wanted.mounts(service, state) if mount.holds_data)
+            paths += (path for path in written if path.startswith(own) and path not in state.missing)
+            paths += filter(None, (wanted.new_device(mount, state) for mount in service.mounts if mount.holds_data))
+    return paths
