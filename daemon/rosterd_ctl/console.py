@@ -26,13 +26,13 @@ def advise_for(invocation: Invocation) -> None:
     _invocation = invocation
 
 
-def pasteable(message: str) -> str:
+def complete_hints(message: str) -> str:
     return _invocation.completed(message)
 
 
-def say(text: str) -> None:
+def print_message(text: str) -> None:
     with contextlib.suppress(OSError):  # the terminal may be gone, and an undo has to go on
-        sys.stderr.write(f"{harmless(pasteable(text))}\n")
+        sys.stderr.write(f"{printable(complete_hints(text))}\n")
 
 
 @contextlib.contextmanager
@@ -43,7 +43,7 @@ def waiting(activity: str) -> Iterator[None]:
     def report() -> None:
         pause_s = _FIRST_PROGRESS_S
         while not ended.wait(pause_s):
-            say(f"{activity}: {time.monotonic() - began_at:.0f} s")
+            print_message(f"{activity}: {time.monotonic() - began_at:.0f} s")
             pause_s = _NEXT_PROGRESS_S
 
     threading.Thread(target=report, daemon=True).start()
@@ -56,10 +56,10 @@ def waiting(activity: str) -> Iterator[None]:
 def print_table(rows: Sequence[Sequence[str]]) -> None:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
-        click.echo(harmless("  ".join(map(str.ljust, row, widths)).rstrip()))
+        click.echo(printable("  ".join(map(str.ljust, row, widths)).rstrip()))
 
 
-def harmless(text: str) -> str:
+def printable(text: str) -> str:
     """Return text from a host without the characters that control a terminal."""
     return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)
 
@@ -67,9 +67,9 @@ def harmless(text: str) -> str:
 def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = ()) -> None:
     """Return if the user agrees to these changes. `doubts` are a question only at a terminal. Raises Refused."""
     for doubt in doubts:
-        say(f"warning: {doubt}")
+        print_message(f"warning: {doubt}")
     for change in changes:
-        say(f"attention: {change}")
+        print_message(f"attention: {change}")
     has_question = changes or (doubts and sys.stdin.isatty())
     if yes or not has_question:
         return

@@ -35,7 +35,7 @@ def run(
 
 
 @contextlib.contextmanager
-def meanwhile(job: Callable[[], R]) -> Iterator[Future[R]]:
+def in_background(job: Callable[[], R]) -> Iterator[Future[R]]:
     """Run a job beside the block, which stays open to Ctrl-C, and then await its end. Its error is in the future."""
     with ThreadPoolExecutor(1) as pool:
         yield pool.submit(job)

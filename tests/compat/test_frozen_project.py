@@ -9,17 +9,17 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.planning.plan import Action, Request, plan_of
+from rosterd_ctl.planning.plan import Action, Request, make_plan
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
 from rosterd_ctl.project.checkout import Checkout, Selection
-from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import member_at
 from rosterd_ctl.remote.running import DETAILS, DIGEST
 from rosterd_ctl.state.history import Outcome
-from rosterd_ctl.state.history_format import history_in, text_of
+from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, frozen_engine
 from tests.compat.releases import PRESENT, SIXTH
@@ -55,7 +55,7 @@ def states(engines):
 
 @pytest.fixture
 def history():
-    return history_in(STORED, "the record")
+    return parse_history(STORED, "the record")
 
 
 @pytest.fixture
@@ -71,7 +71,7 @@ def request_of(checkout, engines, named=()):
             local, Checkout(Selection([checkout / "compose.yaml"])), config, local.platform
         )
     sources = Sources(config, reported["written"], {}.__getitem__)
-    return Request(project_of(config, prepared, sources.mounts), list(HOSTS), named)
+    return Request(build_project(config, prepared, sources.mounts), list(HOSTS), named)
 
 
 def steps_of(plan):
@@ -95,7 +95,7 @@ def test_history_opens_whole_and_is_written_back_equal(history):
 
 @pytest.mark.parametrize("named", [(), ("db",)], ids=["project", "data"])
 def test_unchanged_project_has_nothing_to_do(checkout, engines, states, history, named):
-    plan = plan_of(request_of(checkout, engines, named), states, history)
+    plan = make_plan(request_of(checkout, engines, named), states, history)
     assert steps_of(plan) == []
     assert plan.is_empty
     assert not plan.behind
@@ -104,20 +104,20 @@ def test_unchanged_project_has_nothing_to_do(checkout, engines, states, history,
 
 def test_changed_file_replaces_only_its_site(checkout, engines, states, history):
     (checkout / "site.conf").write_text("third\n")
-    plan = plan_of(request_of(checkout, engines), states, history)
+    plan = make_plan(request_of(checkout, engines), states, history)
     assert [step.service.name for step in plan.steps] == ["migrate", "web"]
 
 
 def test_rollback_restores_the_image_and_the_files_and_leaves_the_data(states, history):
     target, project = history.rollback_target(None)
-    plan = plan_of(Request(project, list(HOSTS), is_rollback=True, runs_migrations=False), states, history)
+    plan = make_plan(Request(project, list(HOSTS), is_rollback=True, runs_migrations=False), states, history)
     assert target.number == 2
     assert steps_of(plan) == [("web", Action.SWITCH, {"web1": 1, "web2": 1}), ("worker", Action.REPLACE, {"web1": 1})]
     assert not plan.removed
     assert not plan.questions
 
     stored = json.loads(STORED)["releases"][1]["project"]["services"]["web"]
-    web, worker = (plan.wanted.document(states[0], 5)["services"][name] for name in ("web", "worker"))
+    web, worker = (plan.definitions.document(states[0], 5)["services"][name] for name in ("web", "worker"))
     assert web["image"] == worker["image"] == f"rosterd.invalid/release:shop.{stored['image']['fingerprint']}"
     shipped = [f"/var/lib/rosterctl/projects/shop/shipped/{mount['digest']}/content" for mount in stored["mounts"]]
     assert [volume["source"] for volume in web["volumes"]] == shipped
@@ -133,18 +133,18 @@ def test_restart_creates_the_same_containers(states, history):
     assert not plan.questions
     for state in states:
         for container in (*state.running("web"), *state.running("worker")):
-            labels = plan.wanted.document(state, 5)["services"][container.service]["labels"]
+            labels = plan.definitions.document(state, 5)["services"][container.service]["labels"]
             assert (labels[DIGEST], labels.get(DETAILS)) == (container.labels[DIGEST], None)
 
 
 def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installed, checkout, engines, states, history):
     """It drops the fields that it does not know, so new facts belong into another file."""
-    plan = plan_of(request_of(checkout, engines), states, history)
+    plan = make_plan(request_of(checkout, engines), states, history)
     written = {}
     for outcome in Outcome:
         release = replace(history.releases[-1], number=5, outcome=outcome, project=plan.result, is_restart=True)
         file = tmp_path / outcome
-        written[file] = text_of(history.begun(release, plan.wanted.placement.layout))
+        written[file] = text_of(history.begun(release, plan.definitions.placement.layout))
         file.write_text(written[file], encoding="utf-8")
     installed(SIXTH).python("-c", REWRITE_AS_RELEASED, *written)
     for file, text in written.items():

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning.plan import Request, plan_of
+from rosterd_ctl.planning.plan import Request, make_plan
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
@@ -20,8 +20,8 @@ from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.state.survey import survey
-from rosterd_ctl.transfer.artifacts import Supplies
-from rosterd_ctl.transfer.resolve import project_for
+from rosterd_ctl.transfer.artifacts import Artifacts
+from rosterd_ctl.transfer.resolve import resolve_project
 from testbed.containers.hosts import run
 from testbed.containers.lab import needs_lab, open_lab
 from testbed.containers.programs import oldest_compose
@@ -94,18 +94,18 @@ def empty(engine: Engine):
 def planned(host, *files, history=None):
     checkout = Checkout(Selection([Path(file) for file in files]))
     _, config, written = checkout.read()
-    supplies, seen = Supplies(config["name"], [host], lambda: host.engine), survey([host], config["name"])
-    built, supplies.built = local_images.prepare(host.engine, checkout, config, host.engine.platform)
-    project = project_for(supplies, seen, built, Sources(config, written, checkout.variable), checkout.folder)
-    plan = plan_of(Request(project, [host.url]), seen.states, history or History())
-    supplies.require(plan.wanted, plan.created)
-    return plan, supplies, plan.wanted.document(seen.states[0], 1)
+    artifacts, seen = Artifacts(config["name"], [host], lambda: host.engine), survey([host], config["name"])
+    built, artifacts.built = local_images.prepare(host.engine, checkout, config, host.engine.platform)
+    project = resolve_project(artifacts, seen, built, Sources(config, written, checkout.variable), checkout.folder)
+    plan = make_plan(Request(project, [host.url]), seen.states, history or History())
+    artifacts.require(plan.definitions, plan.created)
+    return plan, artifacts, plan.definitions.document(seen.states[0], 1)
 
 
 def create(host, *files):
-    plan, supplies, document = planned(host, *files)
+    plan, artifacts, document = planned(host, *files)
     Path("seccomp.json").unlink(missing_ok=True)  # as for a rollback, which needs no checkout
-    supplies.send(plan.wanted, plan.created)
+    artifacts.send(plan.definitions, plan.created)
     return {service.name: host.create(document, service.name, 1)[0].id for service in plan.created}
 
 
@@ -201,10 +201,10 @@ def test_two_versions_of_compose_give_the_same_release(host, use_compose, first,
 
 
 def test_release_that_this_compose_cannot_read_is_refused_before_any_step(host, use_compose):
-    plan, supplies, _ = planned(host, "compose.yaml", "newer.yaml")
+    plan, artifacts, _ = planned(host, "compose.yaml", "newer.yaml")
     use_compose("oldest")
     with pytest.raises(Refused, match="Compose refuses the services of web"):
-        supplies.require(plan.wanted, plan.created)
+        artifacts.require(plan.definitions, plan.created)
 
 
 def write_project(service, **sections):

@@ -27,7 +27,7 @@ def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, k
     def run_until(verb):
         nonlocal state
         for _ in range(MAX_STEPS):
-            answer = deploys.ask(report, messages.append, patience_s=30)
+            answer = deploys.request(report, messages.append, patience_s=30)
             state = answer.state
             if verb in (command.verb for command in answer.commands):
                 return
@@ -42,7 +42,7 @@ def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, k
         engine.programs[0].close()
         run_until(Verb.SWITCHED)
         assert versions() == {"2"}
-        deploys.tell(Cancel(number, state))
+        deploys.send(Cancel(number, state))
 
     balancers[0].until(lambda: versions() == {"1"}, "the switch back")
     assert len(engine.programs) == (2 if knows_protocol else 1)

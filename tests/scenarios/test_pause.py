@@ -25,7 +25,7 @@ def release(site, on_start, on_restore=None):
 
     with deploys.site() as number:
         for _ in range(MAX_STEPS):
-            answer = deploys.ask(report, messages.append, patience_s=30)
+            answer = deploys.request(report, messages.append, patience_s=30)
             state = answer.state
             if answer.exit_code is not None:
                 return answer, "\n".join(messages)

@@ -13,7 +13,7 @@ import pytest
 
 from rosterd import cli as daemon_cli
 from rosterd_ctl import cli as ctl_cli
-from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
 from rosterd_node import advice
 from rosterd_node.setups import Setup
 
@@ -81,8 +81,8 @@ def test_command_line_accepts(line: str) -> None:
     program, name, *words = shlex.split(line)
     assert program == "rosterctl"
     context = parse(ctl_cli.app, [name, *words])
-    if name in OF_BALANCER:
+    if name in BALANCER_COMMANDS:
         parse(daemon_cli.app, [name, *context.params["arguments"]])
-    elif name in OF_HOST:  # the script reads its arguments in order, and stops at --help
+    elif name in HOST_COMMANDS:  # the script reads its arguments in order, and stops at --help
         script = ["sh", TREE / "compose" / "rosterd-host", name, *context.params["arguments"], "--help"]
         subprocess.run(script, check=True, capture_output=True)

@@ -10,7 +10,7 @@ import click
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import app
 from rosterd_ctl.cli.borrowed_help import described, usage_of_script
-from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
 from tools.reference.tables import as_code, table
 
 PAGE: Final = """\
@@ -56,15 +56,15 @@ RANGE: Final = re.compile(r"(; )?([\d.]+<=)?x[<>]=[\d.]+")
 
 
 def page() -> str:
-    of_project = [name for name in app.commands if name not in OF_BALANCER | OF_HOST]
-    of_daemon_alone = [name for name in daemon_app.commands if name not in OF_BALANCER]
-    of_balancer = click.Group(commands=[described(app.commands[name]) for name in OF_BALANCER])
+    of_project = [name for name in app.commands if name not in BALANCER_COMMANDS | HOST_COMMANDS]
+    of_daemon_alone = [name for name in daemon_app.commands if name not in BALANCER_COMMANDS]
+    of_balancer = click.Group(commands=[described(app.commands[name]) for name in BALANCER_COMMANDS])
     usage = {word: (f"`{form}`", meaning) for word, (form, meaning) in usage_of_script().items()}
     return PAGE.format(
         shared=_options(app, [option for option in app.params if option.name != "version"]),
         of_project="\n".join(_sections("rosterctl", app, of_project)),
-        of_balancer="\n".join(_sections("rosterctl", of_balancer, OF_BALANCER)),
-        of_host=table(("command", "meaning"), (usage[name] for name in OF_HOST)),
+        of_balancer="\n".join(_sections("rosterctl", of_balancer, BALANCER_COMMANDS)),
+        of_host=table(("command", "meaning"), (usage[name] for name in HOST_COMMANDS)),
         host_options=table(
             ("option", "meaning"), (usage[flag] for flag in ("--name", "--address", "--no-proxy", "--json"))
         ),

@@ -12,28 +12,28 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from rosterd_ctl.apply.desired import Version, Wanted, goal_of
+from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
 from rosterd_ctl.apply.migration import running_migrations
 from rosterd_ctl.apply.switch import Run
-from rosterd_ctl.apply.verify import STEADY_S, Fault, Look
-from rosterd_ctl.console import say
+from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import checks
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.placement import as_placed
+from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import retire, serving
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.state.history import Outcome
 from rosterd_ctl.state.ledger import Replica
-from rosterd_ctl.state.records import Journal
-from rosterd_ctl.state.survey import refreshed, state_of
-from rosterd_ctl.transfer.artifacts import Supplies
+from rosterd_ctl.state.records import Records
+from rosterd_ctl.state.survey import read_host_state, refreshed
+from rosterd_ctl.transfer.artifacts import Artifacts
 
 POLL_S: Final = 1.0
 GRACE_S: Final = 1.5 * STEADY_S
@@ -41,44 +41,44 @@ GRACE_S: Final = 1.5 * STEADY_S
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class Result:
     """`problems` say what is not in order, each with the command that helps."""
 
     outcome: Outcome
     has_passed: bool = False
     problems: Sequence[str] = ()
-    look: Look | None = None
+    observed: Observation | None = None
 
 
-class Settlement:
-    def __init__(self, run: Run, journal: Journal, supplies: Supplies) -> None:
-        self._run, self._journal, self._supplies = run, journal, supplies
-        self._release = journal.release
+class Convergence:
+    def __init__(self, run: Run, records: Records, artifacts: Artifacts) -> None:
+        self._run, self._records, self._artifacts = run, records, artifacts
+        self._release = records.release
         self._has_passed = self._release.outcome is Outcome.FINISHING
-        self._locks = {lock.host.name: lock for lock in journal.locks}
+        self._locks = {lock.host.name: lock for lock in records.locks}
         self._unknown: list[str] = []
         """Why the outcome cannot be known. The release then stays unfinished."""
         self._errors: dict[str, str] = {}
         """Why a service could not be put right."""
 
-    def settle(self, unknown: Sequence[str] = (), failures: Sequence[str] = ()) -> Ending:
+    def converge(self, unknown: Sequence[str] = (), failures: Sequence[str] = ()) -> Result:
         """`failures` are those that no last look finds, such as a broken page."""
         self._unknown += unknown
         try:
             states = self._survey()
-            goal = goal_of(self._journal.history, self._journal.ledger.attempt, states)
-            for wanted in goal:
-                if any(map(wanted.lacking_on, states)):
-                    with self._for(wanted):
-                        self._bring_up(wanted, goal, states)
+            goal = desired_state(self._records.history, self._records.ledger.attempt, states)
+            for desired in goal:
+                if any(map(desired.missing_count, states)):
+                    with self._for(desired):
+                        self._bring_up(desired, goal, states)
                     states = self._survey()
-            look = self._await_goal(goal, states)
+            observed = self._await_goal(goal, states)
             if not self._unknown:  # the guard of a host that is lost may have started the old version again
-                self._retire(goal, look)
-                return self._conclude(goal, look, failures)
+                self._retire(goal, observed)
+                return self._conclude(goal, observed, failures)
         except FAILURES as error:
-            self._unknown.append(cause_of(error))
-        return Ending(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
+            self._unknown.append(describe_error(error))
+        return Result(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
 
     @property
     def _hosts(self) -> list[Host]:
@@ -93,12 +93,12 @@ class Settlement:
 
         def read(lock: Lock) -> HostState | None:
             try:
-                lock.tell()
+                lock.send()
                 if state := known.get(lock.host.name):
-                    return refreshed(state, lock.host, self._run.project, self._journal.ledger)
-                return state_of(lock.host, self._run.project, self._journal.ledger)
+                    return refreshed(state, lock.host, self._run.project, self._records.ledger)
+                return read_host_state(lock.host, self._run.project, self._records.ledger)
             except FAILURES as error:
-                self._unknown.append(cause_of(error))
+                self._unknown.append(describe_error(error))
                 return None
 
         states = [state for state in in_parallel(read, self._locks.values()) if state]
@@ -108,77 +108,85 @@ class Settlement:
         return states
 
     @contextlib.contextmanager
-    def _for(self, wanted: Wanted) -> Iterator[None]:
+    def _for(self, desired: DesiredService) -> Iterator[None]:
         """One service that cannot be put right must not hold up the others."""
         try:
             yield
         except FAILURES as error:
-            self._errors[wanted.name] = " ".join(cause_of(error).split())
-            say(f"{wanted.name}: {cause_of(error)}")
+            self._errors[desired.name] = " ".join(describe_error(error).split())
+            print_message(f"{desired.name}: {describe_error(error)}")
 
     # --- what is missing -------------------------------------------------------------------------------------------
 
-    def _bring_up(self, wanted: Wanted, goal: Sequence[Wanted], states: Sequence[HostState]) -> None:
+    def _bring_up(self, desired: DesiredService, goal: Sequence[DesiredService], states: Sequence[HostState]) -> None:
         stopped: list[tuple[Host, Container]] = []
         for state in states:
-            containers = wanted.spares_on(state)
+            containers = desired.startable_on(state)
             for container in containers:
                 checks.require_data(container.mounts.values(), state)
-            if count := wanted.lacking_on(state) - len(containers):
-                containers += self._create(wanted, self._definitions(wanted, goal, states), state, count)
+            if count := desired.missing_count(state) - len(containers):
+                containers += self._create(desired, self._definitions(desired, goal, states), state, count)
             stopped += ((self._locks[state.name].host, container) for container in containers)
-        if wanted.is_exclusive:
-            self._remove([(state, loser) for state in states for loser in wanted.wrong_on(state)])
-        policies = {replica.id: replica.restart_policy for replica in wanted.before}
+        if desired.is_exclusive:
+            self._remove([(state, loser) for state in states for loser in desired.obsolete_on(state)])
+        policies = {replica.id: replica.restart_policy for replica in desired.before}
         for host, container in stopped:
-            say(f"{wanted.name}: starting {container.name} of {container.origin} on {host.name}")
+            print_message(f"{desired.name}: starting {container.name} of {container.origin} on {host.name}")
             if policy := policies.get(container.short_id):  # a swap has turned it off
                 host.engine.api.update_container(container.id, restart_policy=policy)  # type: ignore[arg-type]
             host.engine.api.start(container.id)
 
-    def _definitions(self, wanted: Wanted, goal: Sequence[Wanted], states: Sequence[HostState]) -> Definitions:
-        history = self._journal.history
-        if wanted.kind is Kind.DATA:
+    def _definitions(
+        self, desired: DesiredService, goal: Sequence[DesiredService], states: Sequence[HostState]
+    ) -> Definitions:
+        history = self._records.history
+        if desired.kind is Kind.DATA:
             raise CtlError("its container is gone, and its data may be newer than the release: run `rosterctl deploy`")
-        project = history.project_with(wanted.name, wanted.origin)
+        project = history.project_with(desired.name, desired.origin)
         if project is None:
             raise CtlError("its container is gone, and no release has it: run `rosterctl deploy` on the earlier source")
         hosts = {service.name: service.replicas or history.hosts_of(service.name) for service in goal}
-        return Definitions(project, as_placed(project, hosts, states, history.layout))
+        return Definitions(project, placement_on(project, hosts, states, history.layout))
 
-    def _create(self, wanted: Wanted, definitions: Definitions, state: HostState, count: int) -> list[Container]:
-        service, host = definitions.project.services[wanted.name], self._locks[state.name].host
+    def _create(
+        self, desired: DesiredService, definitions: Definitions, state: HostState, count: int
+    ) -> list[Container]:
+        service, host = definitions.project.services[desired.name], self._locks[state.name].host
         checks.require_data(definitions.mounts(service, state), state)
-        self._supplies.send(definitions, [service])
-        number = wanted.origin or self._journal.history.standing[-1].number
+        self._artifacts.send(definitions, [service])
+        number = desired.origin or self._records.history.live_releases[-1].number
         created = host.create(definitions.document(state, number), service.name, count)
-        self._journal.add_replicas(Replica.of(host.name, container) for container in created)
+        self._records.add_replicas(Replica.of(host.name, container) for container in created)
         return created
 
     # --- what has lost ---------------------------------------------------------------------------------------------
 
-    def _await_goal(self, goal: Sequence[Wanted], states: Sequence[HostState]) -> Look:
+    def _await_goal(self, goal: Sequence[DesiredService], states: Sequence[HostState]) -> Observation:
         """Remove the losing containers as soon as they can go. Return once all is well, or waiting is of no use."""
         began_at, told, probes = time.monotonic(), set[str](), Probes()
         while True:
             self._probe_sites(goal, states, probes)
-            look = Look(states, serving(self._hosts, self._run.project, self._run.judging.skipped))
-            if self._remove_leftovers([wanted for wanted in goal if wanted.name not in self._errors], look):
-                look = replace(look, hosts=self._survey(states))
-            curable = [wanted for wanted in goal if wanted.name not in self._errors and not self._is_excused(wanted)]
+            observed = Observation(states, serving(self._hosts, self._run.project, self._run.judging.skipped))
+            if self._remove_leftovers([desired for desired in goal if desired.name not in self._errors], observed):
+                observed = replace(observed, hosts=self._survey(states))
+            curable = [
+                desired for desired in goal if desired.name not in self._errors and not self._is_excused(desired)
+            ]
             waited_s = time.monotonic() - began_at
-            awaited = {fault.service for fault in look.faults(curable) if waited_s < self._patience_s(fault, states)}
+            awaited = {
+                fault.service for fault in observed.faults(curable) if waited_s < self._patience_s(fault, states)
+            }
             if not awaited:
-                return look
+                return observed
             if awaited - told:
-                say(f"waiting for {', '.join(sorted(awaited - told))} to come up")
+                print_message(f"waiting for {', '.join(sorted(awaited - told))} to come up")
                 told |= awaited
             time.sleep(POLL_S)
-            states = self._survey(look.hosts)
+            states = self._survey(observed.hosts)
 
-    def _probe_sites(self, goal: Sequence[Wanted], states: Sequence[HostState], probes: Probes) -> None:
+    def _probe_sites(self, goal: Sequence[DesiredService], states: Sequence[HostState], probes: Probes) -> None:
         """A site that was started here is down until its HEALTHCHECK has passed."""
-        for site in (wanted for wanted in goal if wanted.kind is Kind.SITE):
+        for site in (desired for desired in goal if desired.kind is Kind.SITE):
             for state in states:
                 with contextlib.suppress(*FAILURES):  # the next survey finds a host that is lost
                     for container in site.running_on(state):
@@ -190,51 +198,53 @@ class Settlement:
         containers = (container for state in states for container in state.running(fault.service))
         return self._run.start_limit_s(containers) + STEADY_S
 
-    def _is_excused(self, wanted: Wanted) -> bool:
-        return wanted.version is not Version.NEW and wanted.name in self._journal.ledger.attempt.excused
+    def _is_excused(self, desired: DesiredService) -> bool:
+        return desired.version is not Version.NEW and desired.name in self._records.ledger.attempt.excused
 
-    def _remove_leftovers(self, goal: Sequence[Wanted], look: Look) -> bool:
+    def _remove_leftovers(self, goal: Sequence[DesiredService], observed: Observation) -> bool:
         """Return whether there were any."""
         has_any = False
-        for wanted in goal:
-            if leftovers := list(look.leftovers(wanted)):
+        for desired in goal:
+            if leftovers := list(observed.leftovers(desired)):
                 has_any = True
-                with self._for(wanted):
+                with self._for(desired):
                     self._remove(leftovers)
         return has_any
 
     def _remove(self, containers: Sequence[tuple[HostState, Container]]) -> None:
         in_parallel(lambda found: self._locks[found[0].name].host.remove(found[1].id), containers)
 
-    def _retire(self, goal: Sequence[Wanted], look: Look) -> None:
+    def _retire(self, goal: Sequence[DesiredService], observed: Observation) -> None:
         """Have the balancers refuse the losing containers of the hosts that are out of reach."""
-        journal, by_name = self._journal, {wanted.name: wanted for wanted in goal}
-        ledger = journal.ledger.with_hosts(look.hosts)
+        records, by_name = self._records, {desired.name: desired for desired in goal}
+        ledger = records.ledger.with_hosts(observed.hosts)
         absent = (
             replica for replica in ledger.replicas if replica.host not in self._locks and replica.service in by_name
         )
-        journal.ledger = ledger.with_retired(replica for replica in absent if by_name[replica.service].retires(replica))
-        if ids := [replica.id for replica in journal.ledger.retired]:
-            journal.save()
+        records.ledger = ledger.with_retired(replica for replica in absent if by_name[replica.service].retires(replica))
+        if ids := [replica.id for replica in records.ledger.retired]:
+            records.save()
             if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
-                say("warning: a host that returns may serve a replaced version, until `rosterctl setup` and a release")
+                print_message(
+                    "warning: a host that returns may serve a replaced version, until `rosterctl setup` and a release"
+                )
 
     # --- the outcome -----------------------------------------------------------------------------------------------
 
-    def _conclude(self, goal: Sequence[Wanted], look: Look, failures: Sequence[str]) -> Ending:
-        release, history = self._release, self._journal.history
-        given_up = [wanted.name for wanted in goal if wanted.is_given_up]
-        judged = [wanted for wanted in goal if not self._is_excused(wanted)]
+    def _conclude(self, goal: Sequence[DesiredService], observed: Observation, failures: Sequence[str]) -> Result:
+        release, history = self._release, self._records.history
+        given_up = [desired.name for desired in goal if desired.is_given_up]
+        judged = [desired for desired in goal if not self._is_excused(desired)]
         faults = {name: Fault(name, "has not got this release", f"rosterctl logs {name}") for name in given_up}
-        faults.update((fault.service, fault) for fault in look.faults(judged))
+        faults.update((fault.service, fault) for fault in observed.faults(judged))
         problems = [*failures, *map(self._described, faults.values())]
         outcome = Outcome.KEPT if self._has_passed else Outcome.UNDONE
         if problems:
             outcome = Outcome.PARTIAL
-        problems += (f"as before, {fault}" for fault in look.faults(list(filter(self._is_excused, goal))))
-        migrations = [wanted.name for wanted in goal if wanted.kind is Kind.MIGRATION]
+        problems += (f"as before, {fault}" for fault in observed.faults(list(filter(self._is_excused, goal))))
+        migrations = [desired.name for desired in goal if desired.kind is Kind.MIGRATION]
         problems += map(str, running_migrations(self._hosts, self._run.project, migrations))
-        containers = [container for state in look.hosts for container in state.containers]
+        containers = [container for state in observed.hosts for container in state.containers]
         ended = replace(
             release.with_completed(containers),
             outcome=outcome,
@@ -242,15 +252,15 @@ class Settlement:
             replaced=tuple(name for name in release.replaced if name not in given_up),
         )
         try:
-            in_parallel(self._give_names, look.hosts)
-            self._supplies.prune(history.with_last(ended), list(self._locks.values()))
+            in_parallel(self._give_names, observed.hosts)
+            self._artifacts.prune(history.with_last(ended), list(self._locks.values()))
         except FAILURES as error:
-            say(f"warning: {cause_of(error)}")
+            print_message(f"warning: {describe_error(error)}")
         if self._has_passed:
-            ledger = self._journal.ledger
-            self._journal.ledger = replace(ledger, attempt=replace(ledger.attempt, failures=tuple(failures)))
-        self._journal.amend(ended)  # at last, so that a run which dies has not ended its release
-        return Ending(outcome, self._has_passed, problems, look)
+            ledger = self._records.ledger
+            self._records.ledger = replace(ledger, attempt=replace(ledger.attempt, failures=tuple(failures)))
+        self._records.amend(ended)  # at last, so that a run which dies has not ended its release
+        return Result(outcome, self._has_passed, problems, observed)
 
     def _described(self, fault: Fault) -> str:
         if fault.service in self._errors:
@@ -261,12 +271,12 @@ class Settlement:
         """Give containers their `container_name`, and built images the name that plain Compose would look for."""
         engine = self._locks[state.name].host.engine
         for container in (container for container in state.containers if container.release):
-            project = self._journal.history.project_with(container.service, container.release)
+            project = self._records.history.project_with(container.service, container.release)
             name = project and project.services[container.service].definition.get("container_name")
             if name and not engine.container(name):
                 engine.api.rename(container.id, name)
         for service in self._release.services.values() if self._has_passed else ():
-            tag = service.image.tag_in(self._run.project)
+            tag = service.image.release_tag(self._run.project)
             if service.kind is not Kind.DATA and service.image.is_built and engine.image(tag):
                 engine.tag(tag, service.image.name)
 
@@ -276,5 +286,5 @@ def _has_retired(host: Host, ids: Sequence[str]) -> bool:
     try:
         return retire(host, ids)
     except FAILURES as error:
-        say(f"warning: {cause_of(error)}")
+        print_message(f"warning: {describe_error(error)}")
         return False

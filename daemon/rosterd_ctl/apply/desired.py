@@ -27,7 +27,7 @@ class Version(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class DesiredService:
     """One service at the end of the release `number`. `replicas` is the least number of containers, by host."""
 
     name: str
@@ -56,17 +56,17 @@ class Wanted:
             return False
         return not self.accepts(replica.release)
 
-    def right_on(self, host: HostState) -> list[Container]:
+    def matching_on(self, host: HostState) -> list[Container]:
         return [container for container in host.all_of(self.name) if self.accepts(container.release)]
 
-    def wrong_on(self, host: HostState) -> list[Container]:
+    def obsolete_on(self, host: HostState) -> list[Container]:
         return [container for container in host.all_of(self.name) if not self.accepts(container.release)]
 
     def running_on(self, host: HostState) -> list[Container]:
-        return [container for container in self.right_on(host) if container.is_running]
+        return [container for container in self.matching_on(host) if container.is_running]
 
-    def lacking_on(self, host: HostState) -> int:
-        count = sum(container.is_running or self._is_done(container) for container in self.right_on(host))
+    def missing_count(self, host: HostState) -> int:
+        count = sum(container.is_running or self._is_done(container) for container in self.matching_on(host))
         return max(0, self.replicas.get(host.name, 0) - count)
 
     def _is_done(self, container: Container) -> bool:
@@ -76,15 +76,15 @@ class Wanted:
         is_lasting = container.restart_policy.get("Name") in ("always", "unless-stopped")
         return not self.before or (self.version is Version.ANY and not is_lasting)
 
-    def spares_on(self, host: HostState) -> list[Container]:
+    def startable_on(self, host: HostState) -> list[Container]:
         """Return the stopped containers to start. One that was stopped before the release may be of any age."""
         ids = {replica.id for replica in self.before}
         spares = []
-        for container in self.right_on(host):
+        for container in self.matching_on(host):
             is_known = container.short_id in ids or (container.release and container.release == self.origin)
             if is_known and not container.is_running:
                 spares.append(container)
-        return spares[: self.lacking_on(host)]
+        return spares[: self.missing_count(host)]
 
     @property
     def origin(self) -> int | None:
@@ -94,52 +94,56 @@ class Wanted:
         return min((replica.release for replica in self.before if replica.release), default=None)
 
 
-def goal_of(history: History, attempt: Attempt, hosts: Sequence[HostState]) -> list[Wanted]:
+def desired_state(history: History, attempt: Attempt, hosts: Sequence[HostState]) -> list[DesiredService]:
     """Return each service of the unfinished release or of the one before, in the order in which they start."""
     release = history.releases[-1]
     has_passed = release.outcome is Outcome.FINISHING
     services = {**history.services, **release.services}
     project = Project("", services)
-    goal = _with_whole_units(project, [_wanted(service, release, attempt, hosts) for service in services.values()])
+    goal = _with_whole_units(
+        project, [_desired_service(service, release, attempt, hosts) for service in services.values()]
+    )
     # A service that was given up may still need those that the release drops.
-    if has_passed and not any(wanted.is_given_up for wanted in goal):
-        goal = [wanted for wanted in goal if wanted.name not in release.removed]
-        goal += (Wanted(name, Kind.WORKER, release.number, Version.NONE, {}) for name in release.removed)
-    return sorted(goal, key=lambda wanted: _turn_of(project, wanted))
+    if has_passed and not any(desired.is_given_up for desired in goal):
+        goal = [desired for desired in goal if desired.name not in release.removed]
+        goal += (DesiredService(name, Kind.WORKER, release.number, Version.NONE, {}) for name in release.removed)
+    return sorted(goal, key=lambda desired: _turn_of(project, desired))
 
 
-def _with_whole_units(project: Project, goal: Sequence[Wanted]) -> list[Wanted]:
+def _with_whole_units(project: Project, goal: Sequence[DesiredService]) -> list[DesiredService]:
     """An app is given up together with its sites."""
-    given_up = {wanted.name for wanted in goal if wanted.is_given_up}
+    given_up = {desired.name for desired in goal if desired.is_given_up}
     whole = []
-    for wanted in goal:
-        sites = sites_of(project, project.services[wanted.name])
-        if wanted.version is Version.NEW and sites and given_up.issuperset(sites):
-            as_before = Counter(replica.host for replica in wanted.before)
-            whole.append(replace(wanted, version=Version.OLD, replicas=as_before, is_given_up=True))
+    for desired in goal:
+        sites = sites_of(project, project.services[desired.name])
+        if desired.version is Version.NEW and sites and given_up.issuperset(sites):
+            as_before = Counter(replica.host for replica in desired.before)
+            whole.append(replace(desired, version=Version.OLD, replicas=as_before, is_given_up=True))
         else:
-            whole.append(wanted)
+            whole.append(desired)
     return whole
 
 
-def _turn_of(project: Project, wanted: Wanted) -> tuple[bool, int]:
+def _turn_of(project: Project, desired: DesiredService) -> tuple[bool, int]:
     """A proxy may refuse to start before its upstream."""
-    service = project.services.get(wanted.name)
-    is_needed = wanted.kind in (Kind.DATA, Kind.MIGRATION) or (service and proxies_of(project, service))
-    return not is_needed, list(Kind).index(wanted.kind)
+    service = project.services.get(desired.name)
+    is_needed = desired.kind in (Kind.DATA, Kind.MIGRATION) or (service and proxies_of(project, service))
+    return not is_needed, list(Kind).index(desired.kind)
 
 
-def _wanted(service: Service, release: Release, attempt: Attempt, hosts: Sequence[HostState]) -> Wanted:
+def _desired_service(
+    service: Service, release: Release, attempt: Attempt, hosts: Sequence[HostState]
+) -> DesiredService:
     name = service.name
     before = [replica for replica in attempt.before if replica.service == name]
-    is_exclusive = service.kind is not Kind.SITE or bool(service.why_stopped_first)
+    is_exclusive = service.kind is not Kind.SITE or bool(service.stop_first_reason)
     as_before = Counter(replica.host for replica in before)
     planned = attempt.replicas.get(name, {})
     if service.kind is Kind.MIGRATION:
         as_before.clear()
     if service.kind is Kind.MIGRATION or name in release.completed:
         planned = {}
-    untouched = Wanted(name, service.kind, release.number, Version.ANY, as_before, before, is_exclusive)
+    untouched = DesiredService(name, service.kind, release.number, Version.ANY, as_before, before, is_exclusive)
     old = replace(untouched, version=Version.OLD)
     new = replace(untouched, version=Version.NEW, replicas=planned)
     has_passed = release.outcome is Outcome.FINISHING
@@ -157,16 +161,16 @@ def _wanted(service: Service, release: Release, attempt: Attempt, hosts: Sequenc
     return new
 
 
-def _runs(wanted: Wanted, hosts: Sequence[HostState]) -> bool:
-    return any(map(wanted.running_on, hosts))
+def _runs(desired: DesiredService, hosts: Sequence[HostState]) -> bool:
+    return any(map(desired.running_on, hosts))
 
 
-def as_it_runs(project: Project, hosts: Sequence[HostState]) -> list[Wanted]:
+def unchanged_state(project: Project, hosts: Sequence[HostState]) -> list[DesiredService]:
     """Return the goal of changing nothing, by which a project is judged between releases."""
     goal = []
     for name, service in project.services.items():
         replicas = {host.name: len(host.running(name)) for host in hosts if host.running(name)}
-        goal.append(Wanted(name, service.kind, 0, Version.ANY, replicas))
+        goal.append(DesiredService(name, service.kind, 0, Version.ANY, replicas))
     return goal
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from docker.errors import APIError
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 
@@ -38,7 +38,7 @@ class Migration:
             self._show_new(log.decode(errors="replace").split("\n"))
         now = time.monotonic()
         if now >= self._reminded_at + REMIND_S:
-            say(f"after {now - self._began_at:.0f} s, {self}")
+            print_message(f"after {now - self._began_at:.0f} s, {self}")
             self._reminded_at = now
 
     def _show_new(self, lines: Sequence[str]) -> None:
@@ -46,11 +46,11 @@ class Migration:
         for line in lines:
             stamp, _, text = line.partition(" ")
             if stamp > shown:
-                say(f"{self._container.service} | {text.rstrip()}")
+                print_message(f"{self._container.service} | {text.rstrip()}")
                 self._shown_until = max(self._shown_until, stamp)
 
     def await_end(self) -> None:
-        say(f"waiting, since {self}")
+        print_message(f"waiting, since {self}")
         while (found := self._host.engine.container(self._container.id)) and found["State"]["Running"]:
             self.show_progress()
             time.sleep(1)

@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from rosterd_ctl.apply.switch import Run
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.project.units import proxies_of
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 from rosterd_ctl.state.history import History
@@ -60,7 +60,7 @@ class _Follower(threading.Thread):
         while not self.is_over.wait(POLL_S):
             self.follow()
         for failure in self.follow():
-            say(f"warning: {failure}")
+            print_message(f"warning: {failure}")
 
     def follow(self) -> list[str]:
         """Return what has failed. The next call tries it again."""
@@ -70,7 +70,9 @@ class _Follower(threading.Thread):
                 for container in self._running(proxy):
                     self._update(container, upstream)
             except FAILURES as error:
-                failures.append(f"restart {proxy} on {self._host.name} if it misses {upstream}: {cause_of(error)}")
+                failures.append(
+                    f"restart {proxy} on {self._host.name} if it misses {upstream}: {describe_error(error)}"
+                )
         return failures
 
     def _update(self, proxy: Container, upstream: str) -> None:
@@ -97,7 +99,7 @@ class _Follower(threading.Thread):
             stop(engine.api, proxy.id)
             engine.api.start(proxy.id)
             done = "restarted"
-        say(f"{proxy.service}: {done} {proxy.name} on {self._host.name}, so that it finds {upstream}")
+        print_message(f"{proxy.service}: {done} {proxy.name} on {self._host.name}, so that it finds {upstream}")
 
     def _running(self, service: str) -> list[Container]:
         containers = self._host.containers(self._project, service)

@@ -8,9 +8,9 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from rosterd_ctl.apply.snapshot import Snapshot
+from rosterd_ctl.apply.snapshot import SiteSnapshot
 from rosterd_ctl.apply.verify import STEADY_S
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning.plan import Step
@@ -19,7 +19,7 @@ from rosterd_ctl.remote.engine import FAILURES
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
-from rosterd_ctl.remote.running import Container, container_in
+from rosterd_ctl.remote.running import Container, parse_container
 from rosterd_node.registrar.swap import Swap, stop
 
 MAX_RETRIES: Final = 8
@@ -33,7 +33,7 @@ class Replacement:
         self._is_swapped = False
         self.is_committed = False
         self.has_failed = False
-        self.snapshot: Snapshot | None = None
+        self.snapshot: SiteSnapshot | None = None
         self.started_at: float | None = None
 
     @property
@@ -174,7 +174,9 @@ class Replacement:
         return [_inspected(lock.host, container) for lock, swap in self.swaps.items() for container in swap.new]
 
     def show_log(self, host: Host, container: Container) -> None:
-        say(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}")
+        print_message(
+            f"{self.name}: the last log lines of {container.name} on {host.name}:\n{host.last_lines(container.id)}"
+        )
 
     def _failure(self, host: Host, container: Container, what: str) -> CtlError:
         self.has_failed = True
@@ -198,4 +200,4 @@ class InPlace(Replacement):
 
 
 def _inspected(host: Host, container: str) -> tuple[Host, Container]:
-    return host, container_in(host.engine.api.inspect_container(container))
+    return host, parse_container(host.engine.api.inspect_container(container))

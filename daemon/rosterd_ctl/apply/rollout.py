@@ -12,25 +12,25 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.apply.converge import Ending, Settlement
+from rosterd_ctl.apply.converge import Convergence, Result
 from rosterd_ctl.apply.migration import Migration
 from rosterd_ctl.apply.proxies import proxies_following
 from rosterd_ctl.apply.replacement import InPlace, Replacement
-from rosterd_ctl.apply.snapshot import Snapshot
-from rosterd_ctl.apply.switch import Run, Switch
+from rosterd_ctl.apply.snapshot import SiteSnapshot
+from rosterd_ctl.apply.switch import Run, SiteSwitch
 from rosterd_ctl.apply.unit import Unit
 from rosterd_ctl.apply.verify import STEADY_S
-from rosterd_ctl.console import ignore_interrupts, on_interrupt, say
+from rosterd_ctl.console import ignore_interrupts, on_interrupt, print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Action, Plan, Step
-from rosterd_ctl.planning.roll_forward import drops_protection, steps_forward
+from rosterd_ctl.planning.roll_forward import drops_protection, roll_forward_steps
 from rosterd_ctl.project.model import Document, Kind
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.state.history import Outcome, Release
 from rosterd_ctl.state.ledger import Replica
-from rosterd_ctl.state.records import Journal
-from rosterd_ctl.state.survey import state_of
-from rosterd_ctl.transfer.artifacts import Supplies
+from rosterd_ctl.state.records import Records
+from rosterd_ctl.state.survey import read_host_state
+from rosterd_ctl.transfer.artifacts import Artifacts
 
 POLL_S: Final = 0.25
 REMIND_S: Final = 15.0
@@ -43,20 +43,20 @@ class _SiteFailed(CtlError):
 class Rollout:
     """`documents` has the Compose file of each host."""
 
-    def __init__(self, run: Run, journal: Journal, supplies: Supplies, documents: Mapping[str, Document]) -> None:
-        self._run, self._journal, self._supplies, self._documents = run, journal, supplies, documents
-        self._switches: list[Switch] = []
+    def __init__(self, run: Run, records: Records, artifacts: Artifacts, documents: Mapping[str, Document]) -> None:
+        self._run, self._records, self._artifacts, self._documents = run, records, artifacts, documents
+        self._switches: list[SiteSwitch] = []
         self._cause = ""
         self._is_interrupted = False
         self._replacements: list[Replacement] = []
 
-    def carry_out(self, plan: Plan) -> Ending:
-        with proxies_following(self._run, self._journal.history):
+    def carry_out(self, plan: Plan) -> Result:
+        with proxies_following(self._run, self._records.history):
             self._try_out(plan)
             unended = [
                 f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
             ]
-            return Settlement(self._run, self._journal, self._supplies).settle(unended, list(self._failures()))
+            return Convergence(self._run, self._records, self._artifacts).converge(unended, list(self._failures()))
 
     def _try_out(self, plan: Plan) -> None:
         try:
@@ -70,14 +70,14 @@ class Rollout:
             self._check_all()
             passed = self._as_passed()
             ignore_interrupts()
-            self._journal.require_locks()
+            self._records.require_locks()
         except (KeyboardInterrupt, *FAILURES) as error:
             ignore_interrupts()
-            self._cause = cause_of(error)
-            say(f"undoing the release: {self._cause}")
+            self._cause = describe_error(error)
+            print_message(f"undoing the release: {self._cause}")
             self._undo()
             if sites := self._stranded_sites(plan):
-                self._go_forward(steps_forward(plan, sites))
+                self._roll_forward(roll_forward_steps(plan, sites))
         else:
             self._keep(passed)
 
@@ -96,10 +96,10 @@ class Rollout:
 
     def _replacement_for(self, step: Step) -> Replacement:
         if step.service.kind is Kind.SITE:
-            return Unit(self._run, step, self._journal.locks, self._units)
+            return Unit(self._run, step, self._records.locks, self._units)
         if step.action is Action.RESTART:
-            return InPlace(self._run.project, step, self._journal.locks)
-        return Replacement(self._run.project, step, self._journal.locks)
+            return InPlace(self._run.project, step, self._records.locks)
+        return Replacement(self._run.project, step, self._records.locks)
 
     def _take(self, step: Step) -> None:
         service = step.service
@@ -110,7 +110,9 @@ class Rollout:
             with self._on_trial(needed):
                 self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._limit_s(needed))
         replacement = self._replacement_for(step)
-        say(f"{service.name}: {step.action.value}" + "".join(f", with {app.service.name}" for app in step.apps))
+        print_message(
+            f"{service.name}: {step.action.value}" + "".join(f", with {app.service.name}" for app in step.apps)
+        )
         self._replacements.append(replacement)
         if step.action is Action.RESUME:
             replacement.adopt_stopped()
@@ -131,7 +133,7 @@ class Rollout:
         except _SiteFailed:
             raise
         except FAILURES as error:
-            release = self._journal.release
+            release = self._records.release
             has_site = any(release.services[name].kind is Kind.SITE for name in release.replaced)
             is_app = replacement not in self._replacements
             if is_app or not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
@@ -139,14 +141,14 @@ class Rollout:
             self._give_up(replacement, error)
 
     def _give_up(self, worker: Replacement, error: Exception) -> None:
-        say(f"going on without {worker.name}: {cause_of(error)}")
+        print_message(f"going on without {worker.name}: {describe_error(error)}")
         worker.revert()
         self._replacements.remove(worker)
 
     def _create(self, replacement: Replacement) -> None:
         replacement.create(self._documents)
         created = (found for part in replacement.parts for found in part.new())
-        self._journal.add_replicas(Replica.of(host.name, container) for host, container in created)
+        self._records.add_replicas(Replica.of(host.name, container) for host, container in created)
 
     def _migrate(self, replacement: Replacement) -> None:
         def has_completed() -> bool:
@@ -163,10 +165,10 @@ class Rollout:
     def _switch(self, site: Replacement) -> None:
         """Return once the new version serves. Its watch goes on beside that of the next site."""
         # Nightly restarts would push out the snapshot from before the last migration.
-        if site.step.service.takes_snapshot and not self._journal.release.is_restart:
-            site.snapshot = Snapshot(site.name, self._journal, self._run.judging.skipped)
+        if site.step.service.takes_snapshot and not self._records.release.is_restart:
+            site.snapshot = SiteSnapshot(site.name, self._records, self._run.judging.skipped)
         self._create(site)
-        switch = Switch(self._run, site.name, site)
+        switch = SiteSwitch(self._run, site.name, site)
         switch.start()
         self._switches.append(switch)
         self._await(lambda: switch.is_serving)
@@ -183,17 +185,17 @@ class Rollout:
             self._record_data()
 
     def _record_data(self) -> None:
-        journal = self._journal
-        states = [state_of(host, self._run.project, journal.ledger) for host in self._run.hosts]
-        journal.ledger = journal.ledger.with_hosts(states)
-        journal.save()
+        records = self._records
+        states = [read_host_state(host, self._run.project, records.ledger) for host in self._run.hosts]
+        records.ledger = records.ledger.with_hosts(states)
+        records.save()
 
     def _await_verdicts(self) -> None:
         self._await(lambda: all(each.has_passed for each in self._switches))
 
     def _await_steady(self, replacement: Replacement) -> None:
         if not replacement.is_steady():
-            say(f"{replacement.name}: watching its first {STEADY_S:g} s")
+            print_message(f"{replacement.name}: watching its first {STEADY_S:g} s")
         limit_s = self._limit_s(replacement) + STEADY_S
         self._await(replacement.is_steady, f"the HEALTHCHECK of {replacement.name}", limit_s)
 
@@ -209,7 +211,7 @@ class Rollout:
             if limit_s is not None and now >= began_at + limit_s:
                 raise CtlError(f"waited {limit_s:g} s for {what}: if it needs longer, raise --wait")
             if what and now >= reminded_at + REMIND_S:
-                say(f"waiting for {what} ({now - began_at:.0f} s)")
+                print_message(f"waiting for {what} ({now - began_at:.0f} s)")
                 reminded_at = now
             time.sleep(POLL_S)
 
@@ -221,7 +223,7 @@ class Rollout:
             for unit in self._units:
                 unit.check_apps()
         except FAILURES as error:
-            raise _SiteFailed(cause_of(error)) from None
+            raise _SiteFailed(describe_error(error)) from None
 
     def _check_all(self) -> None:
         """What has passed earlier may have failed since."""
@@ -234,14 +236,14 @@ class Rollout:
 
     def _as_passed(self) -> Release:
         containers = [container for replacement in self._unjudged for _, container in replacement.new()]
-        release = self._journal.release.with_completed(containers)
+        release = self._records.release.with_completed(containers)
         passed = {part.name for part in self._parts}
         replaced = tuple(name for name in release.replaced if name in passed)
         return replace(release, outcome=Outcome.FINISHING, replaced=replaced)
 
     def _keep(self, passed: Release) -> None:
         try:
-            self._journal.amend(passed)
+            self._records.amend(passed)
         except CtlError as error:
             raise CtlError(f"{error}. The next deploy or rollback ends release {passed.number}") from None
         for replacement in self._replacements:
@@ -256,12 +258,12 @@ class Rollout:
             try:
                 replacement.revert()
             except FAILURES as error:
-                say(f"{replacement.name}: {cause_of(error)}")
+                print_message(f"{replacement.name}: {describe_error(error)}")
 
     def _stranded_sites(self, plan: Plan) -> list[str]:
         """Return the sites that serve only in the new version, if that may run although it has failed."""
         has_ended = all(switch.exit_code is not None for switch in self._switches)
-        if self._is_interrupted or not has_ended or drops_protection(plan, self._journal.history):
+        if self._is_interrupted or not has_ended or drops_protection(plan, self._records.history):
             return []
         certain = {unit.name for unit in self._units if not unit.has_lost_app and not self._was_judged_early(unit)}
         stranded = (switch.name for switch in self._switches if switch.old_failure and switch.new_serves)
@@ -273,18 +275,18 @@ class Rollout:
         undone = [part.name for other in others for part in other.parts if part.has_old]
         return any(part.step.service.uses(name) for part in unit.parts for name in undone)
 
-    def _go_forward(self, steps: Sequence[Step]) -> None:
+    def _roll_forward(self, steps: Sequence[Step]) -> None:
         """Swap again, without a verdict. The record comes last, since until then the guards would take it back."""
         self._replacements = []
         try:
-            self._journal.require_locks()
+            self._records.require_locks()
             for step in steps:
-                say(f"{step.service.name}: starting the new version after all, since there is no way back")
+                print_message(f"{step.service.name}: starting the new version after all, since there is no way back")
                 self._force(self._replacement_for(step))
             passed = self._as_passed()
-            self._journal.require_locks()
+            self._records.require_locks()
         except FAILURES as error:
-            say(f"undoing that too: {cause_of(error)}")
+            print_message(f"undoing that too: {describe_error(error)}")
             self._undo()
         else:
             self._keep(passed)
@@ -301,7 +303,7 @@ class Rollout:
 
     def _failures(self) -> Iterator[str]:
         """Yield both errors of each site whose undo has not helped."""
-        release = self._journal.release
+        release = self._records.release
         for switch in (switch for switch in self._switches if switch.old_failure):
             new = f"has failed ({switch.new_failure or self._cause})"
             old = f"the old one no longer serves ({switch.old_failure})"

@@ -10,28 +10,28 @@ import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.planning.plan import Plan
 from rosterd_ctl.project.model import EXTENSION
-from rosterd_ctl.remote.balancer import why_maybe_visited
+from rosterd_ctl.remote.balancer import possible_traffic_reason
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
-from rosterd_ctl.remote.running import ONE_OFF, Container, container_in, neighbour_in
-from rosterd_ctl.state.records import Journal
+from rosterd_ctl.remote.running import ONE_OFF, Container, parse_container, parse_neighbour
+from rosterd_ctl.state.records import Records
 from rosterd_node.registrar.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
 from rosterd_node.registrar.swap import Swap
 
 
-class Snapshot:
-    def __init__(self, site: str, journal: Journal, skipped: Collection[str]) -> None:
-        project = journal.release.project
+class SiteSnapshot:
+    def __init__(self, site: str, records: Records, skipped: Collection[str]) -> None:
+        project = records.release.project
         assert project is not None  # noqa: S101  only an ended release has none
-        self._project, self._site, self._locks = project.name, site, journal.locks
-        self._release = journal.release.number
+        self._project, self._site, self._locks = project.name, site, records.locks
+        self._release = records.release.number
         self._unit = [part.name for part in snapshot_checks.unit_of(project, project.services[site])]
         self._copies: dict[Lock, Copy] = {}
         self._why_spent = snapshot_checks.bypass(project, project.services[site])
@@ -47,19 +47,19 @@ class Snapshot:
 
     def take_back(self, lock: Lock) -> None:
         """Restore the data, unless that could lose a write. If this raises, the host may still be copying."""
-        lock.tell()
+        lock.send()
         if (copy := self._copies.pop(lock, None)) is None:
             return
         try:
             if not (cause := self._why_kept(lock.host)):
                 with stopped(lock, self._site, users_of(lock.host, copy)):
                     aside = restore(lock, copy, Label(self._site, OF_FAILED_RELEASE, self._release))
-                self._say(f"restored snapshot {copy.number}; the failed version's data is snapshot {aside.number}")
+                self._print(f"restored snapshot {copy.number}; the failed version's data is snapshot {aside.number}")
                 return
         except CopyFailed as error:
             cause = str(error)
-        self._say(f"its data stays as the new version has left it, since {cause}")
-        self._say(f"to take the data back, run `rosterctl restore-snapshot {copy.number}{self._naming(lock.host)}`")
+        self._print(f"its data stays as the new version has left it, since {cause}")
+        self._print(f"to take the data back, run `rosterctl restore-snapshot {copy.number}{self._naming(lock.host)}`")
 
     def _take_on(self, lock: Lock) -> None:
         containers = self._containers_on(lock.host)
@@ -74,7 +74,7 @@ class Snapshot:
         with stopped(lock, self._site, unchanged_apps):
             *_, copy = lock.snapshots("take", sources=sources, label=asdict(label))
         self._copies[lock] = copy
-        self._say(f"took snapshot {copy.number} on {lock.host.name} ({megabytes(copy.size)})")
+        self._print(f"took snapshot {copy.number} on {lock.host.name} ({megabytes(copy.size)})")
 
     def _why_kept(self, host: Host) -> str:
         """The balancers are asked last, when nothing is left that could accept a write after their answer."""
@@ -83,7 +83,7 @@ class Snapshot:
         for container in self._containers_on(host):
             if container.release == self._release or (container.service == self._site and container.is_running):
                 return f"{container.name} is still there"
-        return why_maybe_visited([lock.host for lock in self._locks], f"{self._project}/{self._site}")
+        return possible_traffic_reason([lock.host for lock in self._locks], f"{self._project}/{self._site}")
 
     def _containers_on(self, host: Host) -> list[Container]:
         return [container for name in self._unit for container in host.containers(self._project, name)]
@@ -91,8 +91,8 @@ class Snapshot:
     def _naming(self, host: Host) -> str:
         return f" --on {host.url}" if len(self._locks) > 1 else ""
 
-    def _say(self, text: str) -> None:
-        say(f"{self._site}: {text}")
+    def _print(self, text: str) -> None:
+        print_message(f"{self._site}: {text}")
 
 
 def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
@@ -100,14 +100,16 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
     sites = [service for service in plan.created if service.takes_snapshot]
     if not sites:
         return
-    states = {state.name: state for placed in plan.wanted.placement.hosts.values() for state in placed}
+    states = {state.name: state for placed in plan.definitions.placement.hosts.values() for state in placed}
     for lock in locks:
         if not lock.keeps_ledger:  # also one with only a balancer, which has to vouch for the hold
             raise Refused(f"rosterd on {lock.host.name} is too old for {EXTENSION}.snapshot: run `rosterctl setup`")
         if (state := states.get(lock.host.name)) is None:
             continue
-        sources = {source for site in sites for source in snapshot_checks.planned_sources(plan.wanted, site, state)}
-        _require_no_job(lock.host, plan.wanted.project.name, sources)
+        sources = {
+            source for site in sites for source in snapshot_checks.planned_sources(plan.definitions, site, state)
+        }
+        _require_no_job(lock.host, plan.definitions.project.name, sources)
         try:
             if sources:
                 lock.snapshots("measure", sources=sorted(sources - missing_on(lock.host, sources)))
@@ -117,7 +119,7 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
 
 def _writing_jobs(host: Host, project: str, sources: Collection[str]) -> list[Container]:
     """A plan does not see the containers of `run`."""
-    listed = map(neighbour_in, host.engine.api.containers(all=False))
+    listed = map(parse_neighbour, host.engine.api.containers(all=False))
     jobs = (container for container in listed if container.labels.get(ONE_OFF) == "True")
     return snapshot_checks.writers(project, jobs, sources)
 
@@ -144,9 +146,9 @@ def last_release(containers: Sequence[Container], site: str) -> int | None:
 
 def users_of(host: Host, copy: Copy) -> list[Container]:
     """Return the containers of all projects that have the data, if only to read it, as they were started."""
-    listed = map(neighbour_in, host.engine.api.containers(all=True))
+    listed = map(parse_neighbour, host.engine.api.containers(all=True))
     ids = [container.id for container in listed if snapshot_checks.has_mounted(container, copy.sources)]
-    users = [container_in(inspected) for inspected in map(host.engine.container, ids) if inspected]
+    users = [parse_container(inspected) for inspected in map(host.engine.container, ids) if inspected]
     return sorted(users, key=lambda container: container.started_at)
 
 
@@ -169,7 +171,7 @@ def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[
         swap.stop_old(api)
         yield
     finally:
-        lock.tell()  # the guard answers only while the data is whole
+        lock.send()  # the guard answers only while the data is whole
         for container in started_by_boot:
             api.update_container(container.id, restart_policy=container.restart_policy)  # type: ignore[arg-type]
         swap.revert(api)

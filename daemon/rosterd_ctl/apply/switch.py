@@ -13,18 +13,18 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from rosterd_ctl.apply.replacement import Replacement
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.remote.deploys import Deploys
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
 from rosterd_node import deploy_protocol as protocol
 from rosterd_node.deploy_protocol import Cancel, Command, Engines, Judging, Renew, Report, Request, Verb
 
-__all__ = ["Judging", "Run", "Switch"]
+__all__ = ["Judging", "Run", "SiteSwitch"]
 
 RENEW_S: Final = 3.0
 
@@ -52,7 +52,7 @@ class Run:
         return max([self.judging.wait_s, *(container.healthcheck.limit_s for container in containers)])
 
 
-class Switch(threading.Thread):
+class SiteSwitch(threading.Thread):
     """It keeps the new version only after `decide`. Without a replacement, it clears up after a run that has died."""
 
     def __init__(self, run: Run, service: str, replacement: Replacement | None = None) -> None:
@@ -63,7 +63,7 @@ class Switch(threading.Thread):
             owner=run.person,
             hosts=tuple(host.name for host in run.hosts),
             judging=run.judging,
-            stops_first=bool(replacement and (replacement.step.why_stopped_first or not replacement.has_old)),
+            stops_first=bool(replacement and (replacement.step.stop_first_reason or not replacement.has_old)),
             only_recovers=replacement is None,
         )
         self._request = replace(self._request, admits=self._request.stops_first)
@@ -118,17 +118,17 @@ class Switch(threading.Thread):
                 while self.exit_code is None:
                     self._step(site)
             except CtlError as error:
-                self._say(str(error))
+                self._print(str(error))
 
     def _step(self, site: int) -> None:
-        answer = self._run.deploys.ask(lambda: self._report(site), self._say, self._run.judging.wait_s)
+        answer = self._run.deploys.request(lambda: self._report(site), self._print, self._run.judging.wait_s)
         self._state, self._aftermath, self._has_failed = answer.state, answer.aftermath, False
         with self._renewing(site):
             for command in answer.commands:
                 try:
-                    self._obey(command)
+                    self._execute(command)
                 except FAILURES as error:
-                    self._say(cause_of(error))
+                    self._print(describe_error(error))
                     self._has_failed = True
         self.exit_code = answer.exit_code
 
@@ -137,8 +137,8 @@ class Switch(threading.Thread):
             self._has_news.wait(RENEW_S - 0.5)
             self._has_news.clear()
 
-    def _say(self, text: str) -> None:
-        say(f"{self.name}: {text}")
+    def _print(self, text: str) -> None:
+        print_message(f"{self.name}: {text}")
 
     @contextlib.contextmanager
     def _forwarding_decision(self, site: int) -> Iterator[None]:
@@ -148,7 +148,7 @@ class Switch(threading.Thread):
             self._wakeups.get()
             self._has_news.set()
             if self._is_cancelled:
-                self._run.deploys.tell(Cancel(site, self._state))
+                self._run.deploys.send(Cancel(site, self._state))
 
         forwarder = threading.Thread(target=forward, daemon=True)
         forwarder.start()
@@ -165,7 +165,7 @@ class Switch(threading.Thread):
 
         def renew() -> None:
             while not is_done.wait(RENEW_S):
-                self._run.deploys.tell(Renew(site, self._state))
+                self._run.deploys.send(Renew(site, self._state))
 
         renewer = threading.Thread(target=renew, daemon=True)
         renewer.start()
@@ -203,7 +203,7 @@ class Switch(threading.Thread):
             return True
         return container.is_running or (self._replacement is not None and self._replacement.involves(container))
 
-    def _obey(self, command: Command) -> None:
+    def _execute(self, command: Command) -> None:
         """MIGRATE and KEEP ask for nothing here: the release has run the migrations, and keeps a history."""
         hosts = self._run.hosts
         match command.verb:
@@ -225,7 +225,7 @@ class Switch(threading.Thread):
             case Verb.LOGS:
                 for container in command.containers:
                     host = hosts[container.host]
-                    self._say(f"the last log lines on {host.name}:\n{host.last_lines(container.id)}")
+                    self._print(f"the last log lines on {host.name}:\n{host.last_lines(container.id)}")
             case Verb.REMOVE:
                 in_parallel(lambda gone: hosts[gone.host].remove(gone.id), command.containers)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from rosterd_ctl.apply.desired import Wanted
+from rosterd_ctl.apply.desired import DesiredService
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Server, Serving
@@ -32,59 +32,59 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Observation:
     hosts: Sequence[HostState]
     serving: Serving
 
-    def faults(self, goal: Sequence[Wanted]) -> list[Fault]:
+    def faults(self, goal: Sequence[DesiredService]) -> list[Fault]:
         """Return the first fault of each service that has any."""
-        found = (next(self._faults_of(wanted), None) for wanted in goal if wanted.kind is not Kind.MIGRATION)
+        found = (next(self._faults_of(desired), None) for desired in goal if desired.kind is not Kind.MIGRATION)
         return [fault for fault in found if fault]
 
-    def leftovers(self, wanted: Wanted) -> Iterator[tuple[HostState, Container]]:
+    def leftovers(self, desired: DesiredService) -> Iterator[tuple[HostState, Container]]:
         """Yield the containers of the losing version that can go now."""
         for host in self.hosts:
-            for container in wanted.wrong_on(host):
-                if not container.is_running or not self._is_needed(wanted, container):
+            for container in desired.obsolete_on(host):
+                if not container.is_running or not self._is_needed(desired, container):
                     yield host, container
 
-    def _is_needed(self, wanted: Wanted, loser: Container) -> bool:
-        if wanted.kind is Kind.MIGRATION:  # it is never stopped half way
+    def _is_needed(self, desired: DesiredService, loser: Container) -> bool:
+        if desired.kind is Kind.MIGRATION:  # it is never stopped half way
             return True
-        if wanted.kind is not Kind.SITE or not wanted.replicas:  # nothing is to take its requests over
+        if desired.kind is not Kind.SITE or not desired.replicas:  # nothing is to take its requests over
             return False
         if self.serving.silent:  # that HAProxy goes on as it was last told
             return True
         server = self.serving.server(loser.id)
-        return server is not None and not server.served_by <= self._served_by(wanted)
+        return server is not None and not server.served_by <= self._served_by(desired)
 
-    def _faults_of(self, wanted: Wanted) -> Iterator[Fault]:
-        yield from self._absences(wanted)
-        running = [(host, container) for host in self.hosts for container in wanted.running_on(host)]
+    def _faults_of(self, desired: DesiredService) -> Iterator[Fault]:
+        yield from self._absences(desired)
+        running = [(host, container) for host in self.hosts for container in desired.running_on(host)]
         for host, container in running:
             yield from _crashes(container, host)
-        if running and wanted.kind is Kind.SITE:
-            yield from self._unserved(wanted)
+        if running and desired.kind is Kind.SITE:
+            yield from self._unserved(desired)
         for host in self.hosts:
-            for container in (container for container in wanted.wrong_on(host) if container.is_running):
-                yield Fault(wanted.name, f"still runs {container.origin} on {host.name}", "rosterctl deploy")
-        if wanted.kind is not Kind.SITE:
+            for container in (container for container in desired.obsolete_on(host) if container.is_running):
+                yield Fault(desired.name, f"still runs {container.origin} on {host.name}", "rosterctl deploy")
+        if desired.kind is not Kind.SITE:
             for host, container in running:
                 if container.health == "starting" or host.now < container.started_at + STEADY_S:
                     text = f"is still starting on {host.name}"
-                    yield Fault(wanted.name, text, f"rosterctl logs {wanted.name}", is_starting=True)
+                    yield Fault(desired.name, text, f"rosterctl logs {desired.name}", is_starting=True)
 
-    def _absences(self, wanted: Wanted) -> Iterator[Fault]:
-        name = wanted.name
-        if wanted.replicas and not any(host.name in wanted.replicas for host in self.hosts):
-            yield Fault(name, f"is on {min(wanted.replicas)}, which does not respond", "rosterctl deploy")
-        for host in filter(wanted.lacking_on, self.hosts):
-            if any(container.status == "exited" for container in wanted.right_on(host)):
+    def _absences(self, desired: DesiredService) -> Iterator[Fault]:
+        name = desired.name
+        if desired.replicas and not any(host.name in desired.replicas for host in self.hosts):
+            yield Fault(name, f"is on {min(desired.replicas)}, which does not respond", "rosterctl deploy")
+        for host in filter(desired.missing_count, self.hosts):
+            if any(container.status == "exited" for container in desired.matching_on(host)):
                 yield Fault(name, f"has ended on {host.name}", f"rosterctl logs {name}")
             else:
                 yield Fault(name, f"is not running on {host.name}", "rosterctl deploy")
 
-    def _unserved(self, site: Wanted) -> Iterator[Fault]:
+    def _unserved(self, site: DesiredService) -> Iterator[Fault]:
         servers = self._servers(site)
         lacking = self.serving.balancers - self._served_by(site)
         if self._served_by(site):
@@ -96,11 +96,11 @@ class Look:
             text = f"is not served by {', '.join(sorted(lacking))} ({cause})"
             yield Fault(site.name, text, f"rosterctl logs {site.name}", is_starting=True)
 
-    def _servers(self, site: Wanted) -> list[Server]:
+    def _servers(self, site: DesiredService) -> list[Server]:
         servers = (self.serving.server(container.id) for host in self.hosts for container in site.running_on(host))
         return [server for server in servers if server]
 
-    def _served_by(self, site: Wanted) -> set[str]:
+    def _served_by(self, site: DesiredService) -> set[str]:
         return {balancer for server in self._servers(site) for balancer in server.served_by}
 
 

@@ -9,11 +9,11 @@ import click
 
 from rosterd_ctl.cli import containers, down, hosts, logs, passthrough, releases
 from rosterd_ctl.cli.options import project_options
-from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
-from rosterd_ctl.console import interrupt_on_signals, say
+from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
+from rosterd_ctl.console import interrupt_on_signals, print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.output import check_writes
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 
 COMMANDS: Final = (
     hosts.setup,
@@ -35,8 +35,8 @@ COMMANDS: Final = (
 
 class _Group(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
-        own = [name for name in self.commands if name not in OF_BALANCER | OF_HOST]
-        for title, names in (("A project", own), ("The balancer", OF_BALANCER), ("One host", OF_HOST)):
+        own = [name for name in self.commands if name not in BALANCER_COMMANDS | HOST_COMMANDS]
+        for title, names in (("A project", own), ("The balancer", BALANCER_COMMANDS), ("One host", HOST_COMMANDS)):
             with formatter.section(title):
                 formatter.write_dl([(name, self.commands[name].get_short_help_str(70)) for name in names])
 
@@ -56,5 +56,5 @@ def main() -> None:
     try:
         app(prog_name="rosterctl")
     except FAILURES as error:
-        say(f"rosterctl: {cause_of(error)}")
+        print_message(f"rosterctl: {describe_error(error)}")
         sys.exit(error.exit_code if isinstance(error, CtlError) else 1)

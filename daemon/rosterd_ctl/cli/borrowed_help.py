@@ -23,7 +23,7 @@ _NOTES: Final = {
 """What is different through rosterctl."""
 
 
-def of_balancer(context: click.Context, arguments: Sequence[str]) -> str:
+def balancer_help(context: click.Context, arguments: Sequence[str]) -> str:
     command = described(context.command)
     context = click.Context(command, context.parent, command.name)
     for word in arguments:
@@ -64,7 +64,7 @@ def _options_of(command: click.Command) -> list[click.Option]:
     return [parameter for parameter in command.params if isinstance(parameter, click.Option)]
 
 
-def of_host(context: click.Context) -> str:
+def host_help(context: click.Context) -> str:
     name, usage = str(context.command.name), usage_of_script()
     form, meaning = usage[name]
     rows = []

@@ -13,14 +13,14 @@ import click
 from rosterd_ctl.cli.options import chosen_project, project_options
 from rosterd_ctl.commands.logs.choice import Choice
 from rosterd_ctl.commands.logs.show import OWN_CONTAINERS, show_logs
-from rosterd_ctl.commands.logs.times import stamp_in
+from rosterd_ctl.commands.logs.times import parse_timestamp
 from rosterd_ctl.project.checkout import Checkout
 
 DEFAULT_TAIL: Final = 100
 
 
 def _stamp(text: str) -> str:
-    return stamp_in(text, datetime.now(UTC))
+    return parse_timestamp(text, datetime.now(UTC))
 
 
 def _tail(text: str | None, choice: Choice) -> int | None:

@@ -15,13 +15,13 @@ from rosterd_ctl.cli import borrowed_help
 from rosterd_ctl.cli.options import chosen_project, project_options
 from rosterd_ctl.cluster.script import run_script
 from rosterd_ctl.commands.passthrough import calls, recordings, status
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote.engine import connect
-from rosterd_ctl.remote.hosts import balancer_among, reachable
+from rosterd_ctl.remote.hosts import find_balancer, reachable
 
-OF_BALANCER: Final = {
+BALANCER_COMMANDS: Final = {
     "status": "Show the sites, their containers, and all problems.",
     "top": "Watch sites, containers and changes live.",
     "explain": "Show why a container gets no requests, or where a URL leads.",
@@ -43,7 +43,7 @@ OF_BALANCER: Final = {
     "replay": "Replay a recording.",
     "guard": "Override the isolation guard.",
 }
-OF_HOST: Final = {
+HOST_COMMANDS: Final = {
     "backup": "Write an archive of a balancer's key, certificates and sites.",
     "restore": "Start an empty host from such an archive.",
     "leave": "Take a host out of the cluster.",
@@ -57,12 +57,12 @@ OF_HOST: Final = {
 
 def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) -> None:
     if "--help" in arguments:
-        click.echo(borrowed_help.of_balancer(click.get_current_context(), arguments))
+        click.echo(borrowed_help.balancer_help(click.get_current_context(), arguments))
         return
     if name == "status":
         sys.exit(status.show(_chosen_targets, arguments))
     with contextlib.ExitStack() as stack:
-        balancer = balancer_among(reachable(_chosen_targets().urls, stack))
+        balancer = find_balancer(reachable(_chosen_targets().urls, stack))
         if name == "record":
             exit_code = recordings.record(balancer, arguments, save)
         elif name == "replay":
@@ -81,7 +81,7 @@ def _chosen_targets() -> Targets:
 
 def _on_host(name: str, arguments: Sequence[str]) -> None:
     if "--help" in arguments or "-h" in arguments:
-        click.echo(borrowed_help.of_host(click.get_current_context()))
+        click.echo(borrowed_help.host_help(click.get_current_context()))
         return
     selection = chosen_project()
     checkout = Checkout(selection)
@@ -94,12 +94,12 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
         if len(urls) == 1:
             engine = stack.enter_context(connect(urls[0]))
         elif name in ("backup", "token"):
-            engine = balancer_among(reachable(urls, stack)).engine
+            engine = find_balancer(reachable(urls, stack)).engine
         else:
             raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
         exit_code = run_script(engine, [name, *arguments], checkout.folder)
     if name == "restore" and not exit_code:
-        say("done: the balancer is back; `rosterctl deploy` starts each project's containers")
+        print_message("done: the balancer is back; `rosterctl deploy` starts each project's containers")
     sys.exit(exit_code)
 
 
@@ -121,6 +121,6 @@ def _pass_on(name: str, summary: str, run: Callable[[str, Sequence[str]], None])
 
 
 COMMANDS: Final = (
-    *(_pass_on(name, summary, _on_balancer) for name, summary in OF_BALANCER.items()),
-    *(_pass_on(name, summary, _on_host) for name, summary in OF_HOST.items()),
+    *(_pass_on(name, summary, _on_balancer) for name, summary in BALANCER_COMMANDS.items()),
+    *(_pass_on(name, summary, _on_host) for name, summary in HOST_COMMANDS.items()),
 )

@@ -17,7 +17,7 @@ from typing import Final
 
 from rosterd_ctl.cluster import image_choice, image_sources
 from rosterd_ctl.cluster.image_choice import Build
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import images
@@ -80,7 +80,7 @@ def build(local: Engine, supply: Supply) -> Supply:
     """Build what some host needs and this machine lacks. Return the supply with those images."""
     if not supply.to_build:
         return supply
-    say("building rosterd's images, which takes a few minutes")
+    print_message("building rosterd's images, which takes a few minutes")
     command = [sys.executable, "-E", "-m", "compose.containers.images", "--tag", _TAG]
     command.append("--renew" if supply.rebuild else "--no-update")
     command += [name.removeprefix("rosterd-") for name in supply.to_build]

@@ -29,7 +29,7 @@ class Action(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class SetupStep:
     """`address` is empty unless the host is to get one that it does not use yet."""
 
     url: str
@@ -56,7 +56,7 @@ def title_of(url: str) -> str:
 
 def steps_for(
     found: Mapping[str, Member | None], balancers: Collection[str], addresses: Mapping[str, str]
-) -> list[Step]:
+) -> list[SetupStep]:
     """All are keyed by URLs, and `found` has the order of the Compose file. Raises Refused."""
     members = {url: member for url, member in found.items() if member}
     _require_one_cluster(members)
@@ -77,7 +77,7 @@ def steps_for(
             action, has_balancer = Action.KEEP, member.has_balancer
             if address == member.address:
                 address = ""
-        steps.append(Step(url, action, has_balancer, address))
+        steps.append(SetupStep(url, action, has_balancer, address))
     return sorted(steps, key=_turn)
 
 
@@ -98,12 +98,12 @@ def _successor_among(members: Mapping[str, Member], balancers: Collection[str]) 
     return (named or list(members))[0]
 
 
-def _turn(step: Step) -> tuple[bool, bool]:
+def _turn(step: SetupStep) -> tuple[bool, bool]:
     """A host joins a cluster that runs and is upgraded, with the token of a balancer."""
     return step.action in (Action.JOIN, Action.REJOIN), not step.has_balancer
 
 
-def questions(steps: Sequence[Step]) -> Iterator[str]:
+def questions(steps: Sequence[SetupStep]) -> Iterator[str]:
     for step in steps:
         if step.action is Action.REJOIN:
             yield f"{step.host} leaves the cluster for a moment, to join it again with a balancer"

@@ -9,7 +9,7 @@ from typing import IO, Final, cast
 
 from rosterd_ctl.cluster import own_images, settings
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import on_option
 from rosterd_ctl.remote.engine import Engine, connect
@@ -28,7 +28,7 @@ def require(engine: Engine, *arguments: str, text: str = "") -> str:
         with cast("IO[str]", script.stdin) as stdin:
             stdin.write(text)
         for line in script.stderr or ():
-            say(line.rstrip().removeprefix("rosterd-host: ").removeprefix("rosterctl: "))
+            print_message(line.rstrip().removeprefix("rosterd-host: ").removeprefix("rosterctl: "))
         output = "".join(script.stdout or ())
     if script.returncode:
         raise CtlError("the setup has stopped, and further hosts are as they were: mend the cause, and run it again")

@@ -18,7 +18,7 @@ from docker.types import LogConfig
 
 from rosterd_ctl.cluster import open_projects
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl_on
 from rosterd_ctl.project.model import Document
@@ -87,7 +87,7 @@ class Edit:
             if must_restart:
                 _restart_daemon(balancer)
             raise CtlError(f"{balancer.name} keeps its earlier settings: {localized(error)}")
-        say(f"{balancer.name} has applied {', '.join(sorted(changed))}")
+        print_message(f"{balancer.name} has applied {', '.join(sorted(changed))}")
 
 
 def read_folder(folder: Path) -> Files:
@@ -141,7 +141,7 @@ def check(engine: Engine, image: str, files: Files) -> None:
     if exit_code:
         raise Refused(f"the settings are not valid, and nothing was changed:\n{complaints}")
     if complaints:
-        say(complaints)
+        print_message(complaints)
 
 
 def with_password(balancer: Host, content: bytes, user: str, password: bytes) -> bytes:
@@ -197,7 +197,7 @@ def _needs_restart(balancer: Host) -> bool:
 
 def _restart_daemon(balancer: Host) -> str:
     """Return why the daemon is not ready again; empty if it is."""
-    say(f"restarting rosterd on {balancer.name}; HAProxy goes on serving")
+    print_message(f"restarting rosterd on {balancer.name}; HAProxy goes on serving")
     supervisorctl = ["supervisorctl", "-c", "haproxy/node/supervisord.conf"]
     has_failed, output, errors = balancer.engine.execute(BALANCER, [*supervisorctl, "restart", "rosterd"])
     if has_failed:

@@ -12,14 +12,14 @@ from typing import Final
 
 from rosterd_ctl.cluster import lock, open_projects, own_images, plan, script, settings, succession
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE, Need, Supply
-from rosterd_ctl.cluster.plan import Action, Member, Step
-from rosterd_ctl.console import confirm, say
+from rosterd_ctl.cluster.plan import Action, Member, SetupStep
+from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote import images
 from rosterd_ctl.remote.engine import Engine, connect
-from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, balancer_among, connect_all, member_at
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, connect_all, find_balancer, member_at
 from rosterd_node.hosts import config
 from rosterd_node.tags import NAME
 
@@ -43,19 +43,19 @@ def setup(
             lock.require_free(plan.title_of(url), engine)
         run = _Setup(local, engines, targets, files, projects)
         supply = run.survey_images(rebuild=rebuild)
-        for line in run.plan_in_words(supply):
-            say(line)
+        for line in run.format_plan(supply):
+            print_message(line)
         if opened and not run.openings:
-            say(f"note: no balancer on these hosts has closed {', '.join(opened)}")
+            print_message(f"note: no balancer on these hosts has closed {', '.join(opened)}")
         confirm([*run.questions(), *supply.questions()], yes=yes or dry_run)
         if dry_run:
             run.try_settings(supply)
-            say("done: the settings are valid, and nothing was changed on the hosts")
+            print_message("done: the settings are valid, and nothing was changed on the hosts")
             return
         supply = own_images.build(local, supply)
         with run.locked(supply, checkout.person()) as locks:
             run.apply(supply, locks)
-    say("done: the hosts are ready for `rosterctl deploy`")
+    print_message("done: the hosts are ready for `rosterctl deploy`")
 
 
 def _survey(engines: Mapping[str, Engine]) -> tuple[dict[str, Host], dict[str, Member | None]]:
@@ -98,14 +98,14 @@ class _Setup:
     def _hosts(self) -> list[Host]:
         return list(self._members.values())
 
-    def _settings_of(self, step: Step) -> settings.Files:
+    def _settings_of(self, step: SetupStep) -> settings.Files:
         return self._edit.result_on(self._members.get(step.url))
 
     def survey_images(self, *, rebuild: bool) -> Supply:
         balancers = [step.host for step in self._with_balancer]
         return own_images.survey(self._local, self._by_title, balancers, rebuild=rebuild)
 
-    def plan_in_words(self, supply: Supply) -> Iterator[str]:
+    def format_plan(self, supply: Supply) -> Iterator[str]:
         for step in self._steps:
             yield str(step)
             for need in supply.changes:
@@ -154,12 +154,14 @@ class _Setup:
             in_parallel(lock.Lock.require_held, locks)
             self._take(step)
         if self._successor:
-            say(f"note: point the DNS records of your sites to {self._successor.name}, and open its ports 80 and 443")
+            print_message(
+                f"note: point the DNS records of your sites to {self._successor.name}, and open its ports 80 and 443"
+            )
         elif self.openings:
             _open(self._hosts, self._projects)
         _warn_of_other_balancers(self._hosts)
 
-    def _take(self, step: Step) -> None:
+    def _take(self, step: SetupStep) -> None:
         engine = self._engines[step.url]
         for name in (REGISTRAR_IMAGE, BALANCER_IMAGE) if step.has_balancer else (REGISTRAR_IMAGE,):
             engine.tag(_SENT[name], name)
@@ -177,7 +179,7 @@ class _Setup:
             raise CtlError(f"{step.host} has left the cluster during the setup: run it again")
         self._members[step.url] = member
 
-    def _enter(self, step: Step, options: Sequence[str]) -> None:
+    def _enter(self, step: SetupStep, options: Sequence[str]) -> None:
         engine = self._engines[step.url]
         if step.has_balancer:
             settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, self._settings_of(step))
@@ -186,13 +188,13 @@ class _Setup:
             script.require(engine, "init", *options)
             return
         kind = ["--balancer"] if step.has_balancer else []
-        token = script.require(balancer_among(self._hosts).engine, "token", *kind)
+        token = script.require(find_balancer(self._hosts).engine, "token", *kind)
         if step.action is Action.REJOIN:
             script.require(engine, "leave")
         script.require(engine, "join", "-", *options, text=token)
 
 
-def _need_of(supply: Supply, step: Step, image: str) -> Need:
+def _need_of(supply: Supply, step: SetupStep, image: str) -> Need:
     return next(need for need in supply.needs if (need.host, need.name) == (step.host, image))
 
 
@@ -227,7 +229,7 @@ def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
     except CtlError:
         if not edit.changes_on(host):
             raise
-        say(f"trying {host.name} again with the new settings")
+        print_message(f"trying {host.name} again with the new settings")
         edit.apply(host)
         script.require(host.engine, "up", *options)
     else:
@@ -236,8 +238,8 @@ def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
 
 def _warn_of_other_balancers(members: Sequence[Host]) -> None:
     """A balancer that the Compose file does not name has not got the settings."""
-    _, output, _ = balancer_among(members).engine.execute(BALANCER, ["rosterd", "balancers", "--json"])
+    _, output, _ = find_balancer(members).engine.execute(BALANCER, ["rosterd", "balancers", "--json"])
     with contextlib.suppress(ValueError):
         addresses = {each["address"] for each in json.loads(output)["balancers"]}
         for address in sorted(addresses - {each.address for each in members}):
-            say(f"warning: the balancer at {address} was left as it is: name its host in x-rosterd.balancers")
+            print_message(f"warning: the balancer at {address} was left as it is: name its host in x-rosterd.balancers")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from docker.errors import APIError
 
 from rosterd_ctl.commands.kept import find_project
-from rosterd_ctl.console import ignore_interrupts, say
+from rosterd_ctl.console import ignore_interrupts, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.output import relay
 from rosterd_ctl.planning import one_off
@@ -19,7 +19,7 @@ from rosterd_ctl.project import compose
 from rosterd_ctl.project.checkout import OWN_ENGINE, Targets
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.engine import Engine, connect
-from rosterd_ctl.transfer.artifacts import Supplies
+from rosterd_ctl.transfer.artifacts import Artifacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,9 +43,9 @@ def execute(targets: Targets, call: Call, index: int | None) -> int:
         if index or len(candidates) == 1:
             state, container = candidates[(index or 1) - 1]
         else:
-            state, container = one_off.fittest(candidates, seen.history, serving(hosts, targets.project))
+            state, container = one_off.best_container(candidates, seen.history, serving(hosts, targets.project))
         for target, recorded in state.misplaced(container).items():
-            say(f"warning: {target} in {container.name} is not the project's data, which is in {recorded}")
+            print_message(f"warning: {target} in {container.name} is not the project's data, which is in {recorded}")
         engine = next(host.engine for host in hosts if host.name == state.name)
         terminal = ["--tty"] if call.has_terminal else []
         command = ["docker", "exec", "--interactive", *terminal, *call.options, container.id, *call.command]
@@ -60,9 +60,9 @@ def run(targets: Targets, call: Call, entrypoint: str | None) -> int:
         wanted = one_off.one_off(call.service, seen.states, seen.history, call.urls, has_command=has_command)
         document = wanted.document()
         engine = next(host.engine for host in hosts if host.name == wanted.host.name)
-        if not (wanted.has_twin and engine.image(wanted.service.image.tag_in(targets.project))):
+        if not (wanted.has_twin and engine.image(wanted.service.image.release_tag(targets.project))):
             local = functools.cache(lambda: stack.enter_context(connect(OWN_ENGINE)))
-            Supplies(targets.project, hosts, local).send(wanted.definitions, [wanted.service])
+            Artifacts(targets.project, hosts, local).send(wanted.definitions, [wanted.service])
 
         name = f"{targets.project}-{call.service}-run-{secrets.token_hex(6)}"
         options = ["--rm", "--no-deps", f"--name={name}", *call.options]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import Host, members, reachable
 from rosterd_ctl.state.survey import Survey, former_host, survey
@@ -22,7 +22,7 @@ def find_project(targets: Targets, stack: contextlib.ExitStack) -> tuple[list[Ho
             continue
         found = former_host(name, url, lambda urls: members(urls, stack))
         if not found:
-            say(f"warning: {project} also runs on {name}, which does not respond at {url}")
+            print_message(f"warning: {project} also runs on {name}, which does not respond at {url}")
         further += found
     if further:
         hosts += further

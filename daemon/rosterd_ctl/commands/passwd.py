@@ -9,11 +9,11 @@ from pathlib import Path
 import click
 
 from rosterd_ctl.cluster import settings
-from rosterd_ctl.console import confirm, say
+from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout
-from rosterd_ctl.remote.hosts import balancer_among, members
+from rosterd_ctl.remote.hosts import find_balancer, members
 
 
 def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> None:
@@ -24,7 +24,7 @@ def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> Non
     name = file.resolve().relative_to(folder.resolve()).as_posix()
     with contextlib.ExitStack() as stack:
         hosts = members(checkout.targets().urls, stack)
-        balancers, first = [each for each in hosts if each.settings], balancer_among(hosts)
+        balancers, first = [each for each in hosts if each.settings], find_balancer(hosts)
         before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
         confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=yes)
         if sys.stdin.isatty():
@@ -35,4 +35,4 @@ def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> Non
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(after)
         in_parallel(settings.Edit({name: after}, balancers).apply, balancers)
-    say(f"done: set the password of {user} in {file}")
+    print_message(f"done: set the password of {user} in {file}")

@@ -9,33 +9,33 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from rosterd_ctl.apply.converge import GRACE_S, POLL_S, Ending
-from rosterd_ctl.apply.desired import as_it_runs, assumed_attempt, running_replicas
+from rosterd_ctl.apply.converge import GRACE_S, POLL_S, Result
+from rosterd_ctl.apply.desired import assumed_attempt, running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import running_migrations
 from rosterd_ctl.apply.recovery import recover
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.switch import Judging, Run
-from rosterd_ctl.apply.verify import Fault, Look
-from rosterd_ctl.console import confirm, print_table, say
+from rosterd_ctl.apply.verify import Fault, Observation
+from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.jobs import in_parallel, meanwhile
-from rosterd_ctl.planning.plan import Action, Plan, Request, plan_of
+from rosterd_ctl.jobs import in_background, in_parallel
+from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.engine import FAILURES, Engine
-from rosterd_ctl.remote.hosts import Host, balancer_among
+from rosterd_ctl.remote.hosts import Host, find_balancer
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.remote.serving import Serving
-from rosterd_ctl.state.drift import drift, of_retired
+from rosterd_ctl.state.drift import describe_retired, drift
 from rosterd_ctl.state.history import Outcome, Release
 from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
-from rosterd_ctl.state.records import Journal
+from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Reach, former_host, retired_on, returned_hosts, survey
-from rosterd_ctl.transfer.artifacts import Supplies
+from rosterd_ctl.transfer.artifacts import Artifacts
 
 FRESH_S: Final = 10.0
 """After a longer build the hosts are read again, since a colleague may have released meanwhile."""
@@ -59,15 +59,15 @@ class Releaser:
         self._targets, self._project, self._options, self._reach = targets, targets.project, options, reach
         self._began_at = time.monotonic()
         self.hosts = reach(targets.urls)
-        self._run = Run(self._project, person, self.hosts, balancer_among(self.hosts), options.judging)
-        self.supplies = Supplies(self._project, self.hosts, local)
+        self._run = Run(self._project, person, self.hosts, find_balancer(self.hosts), options.judging)
+        self.artifacts = Artifacts(self._project, self.hosts, local)
         self._read_at: float | None = None
         self._served: Serving | None = None
 
     @contextlib.contextmanager
     def reading_ahead(self) -> Iterator[None]:
         """Read the hosts beside the build. If that fails, `open` tries again."""
-        with meanwhile(self._read):
+        with in_background(self._read):
             yield
 
     def open(self) -> Release | None:
@@ -88,21 +88,21 @@ class Releaser:
         if ended and ended.rollback_to and number in (None, ended.rollback_to):
             number = self.seen.history.target_of(ended.number, ended.rollback_to)
         elif number is None and ended and ended.outcome is Outcome.UNDONE:
-            say("done: the unfinished release is undone. To go further back, run this again")
+            print_message("done: the unfinished release is undone. To go further back, run this again")
             return
         elif number is None and self._is_half_undone(has_just_ended=ended is not None):
-            number = self.seen.history.standing[-1].number
+            number = self.seen.history.live_releases[-1].number
         target, project = self.seen.history.rollback_target(number)
-        say(f"returning to release {target.number}, of {target.time} by {target.person}")
+        print_message(f"returning to release {target.number}, of {target.time} by {target.person}")
         self.release(Request(project, self._targets.hosts, is_rollback=True), target.commit, target.number)
 
     def _is_half_undone(self, *, has_just_ended: bool) -> bool:
         """The way back then leads to the current release, and not to the one before."""
         history, states = self.seen.history, self.seen.states
-        if not history.has_failed_undo or not history.standing:
+        if not history.has_failed_undo or not history.live_releases:
             return False
         failed = {
-            (release.number, name) for release in history.releases if not release.stands for name in release.replaced
+            (release.number, name) for release in history.releases if not release.is_live for name in release.replaced
         }
         has_leftovers = any((replica.release, replica.service) in failed for replica in running_replicas(states))
         return has_just_ended or has_leftovers or any(drift(states, history))
@@ -111,7 +111,9 @@ class Releaser:
         self.open()
         states, history = self.seen.states, self.seen.history
         request = restart_request(named, states, history, with_dependents=with_dependents)
-        self._carry_out(RestartPlanner(request, states, history).plan(), request, states, history.standing[-1].commit)
+        self._carry_out(
+            RestartPlanner(request, states, history).plan(), request, states, history.live_releases[-1].commit
+        )
 
     def release(self, request: Request, commit: str, rollback_to: int | None = None) -> None:
         """Raises CtlError unless the requested project runs in the end."""
@@ -120,18 +122,18 @@ class Releaser:
         states = self.seen.states
         if options.allows_new_data:
             states = [state.without_missing() for state in states]
-        self._carry_out(plan_of(request, states, self.seen.history), request, states, commit, rollback_to)
+        self._carry_out(make_plan(request, states, self.seen.history), request, states, commit, rollback_to)
 
     def _carry_out(
         self, plan: Plan, request: Request, states: Sequence[HostState], commit: str, rollback_to: int | None = None
     ) -> None:
         options = self._options
-        before = self._look()
+        before = self._observe()
         self._show(plan, before.serving)
         if plan.is_empty:
             self._confirm_running(plan, request, before)
             return
-        self.supplies.require(plan.wanted, plan.created)
+        self.artifacts.require(plan.definitions, plan.created)
         confirm(plan.questions, yes=options.yes or options.is_dry_run, doubts=request.doubts)
         if options.is_dry_run:
             return
@@ -140,20 +142,22 @@ class Releaser:
             migration.await_end()  # without the lock, which a rollback may need meanwhile
         release = replace(self._record_of(plan, commit, rollback_to), is_restart=request.is_restart)
         with self._prepared_for(plan) as locks:
-            journal = Journal(self.seen.history, self._remove_retired(), locks)
-            self.supplies.send_files(plan.wanted, plan.created)
+            records = Records(self.seen.history, self._remove_retired(), locks)
+            self.artifacts.send_files(plan.definitions, plan.created)
             if not request.is_restart:
                 require_room(plan, locks)
-            journal.ledger = self._with_attempt(journal.ledger, plan, request, Look(self.seen.states, before.serving))
-            journal.begin(release, plan.wanted.placement.layout)
-            documents = {state.name: plan.wanted.document(state, release.number) for state in states}
-            ending = Rollout(self._run, journal, self.supplies, documents).carry_out(plan)
-        _report(release, plan, ending, time.monotonic() - self._began_at)
+            records.ledger = self._with_attempt(
+                records.ledger, plan, request, Observation(self.seen.states, before.serving)
+            )
+            records.begin(release, plan.definitions.placement.layout)
+            documents = {state.name: plan.definitions.document(state, release.number) for state in states}
+            result = Rollout(self._run, records, self.artifacts, documents).carry_out(plan)
+        _report(release, plan, result, time.monotonic() - self._began_at)
 
     # --- the hosts -------------------------------------------------------------------------------------------------
 
     def _read(self) -> None:
-        with meanwhile(self._ask_balancers) as served:
+        with in_background(self._ask_balancers) as served:
             self._survey()
         self._served, self._read_at = served.result(), time.monotonic()
 
@@ -163,8 +167,8 @@ class Releaser:
     def _ask_balancers(self) -> Serving:
         return serving(self.hosts, self._project, self._options.judging.skipped)
 
-    def _look(self) -> Look:
-        return Look(self.seen.states, self._served or self._ask_balancers())
+    def _observe(self) -> Observation:
+        return Observation(self.seen.states, self._served or self._ask_balancers())
 
     def _add_former_hosts(self) -> None:
         """A host that has left the file must not go on serving its old version. The plan asks about a silent one."""
@@ -207,9 +211,9 @@ class Releaser:
         with contextlib.ExitStack() as stack:
             if any(step.service.kind is Kind.SITE for step in plan.steps):
                 stack.enter_context(self._run.deploys.started_early())
-            with meanwhile(lock) as locking:
+            with in_background(lock) as locking:
                 try:
-                    self.supplies.send_images(plan.wanted, plan.created)
+                    self.artifacts.send_images(plan.definitions, plan.created)
                 except FAILURES:
                     locking.result()  # a refusal is the likely cause
                     raise
@@ -228,7 +232,7 @@ class Releaser:
         """Return the ledger without them. This needs no lock, since no release returns to a retired container."""
         hosts = [*self.hosts, *self._returned]
         for host, container in retired_on(hosts, self._project, self.seen.ledger):
-            say(f"{container.service}: removing the retired {container.name} on {host.name}")
+            print_message(f"{container.service}: removing the retired {container.name} on {host.name}")
             host.remove(container.id)
         return self.seen.ledger.without_retired_on([host.name for host in hosts])
 
@@ -237,55 +241,55 @@ class Releaser:
         history = self.seen.history
         if history.unfinished is None:  # it was alive, and has just ended
             return None
-        journal = Journal(history, self._remove_retired(), locks)
-        if journal.ledger.attempt.release != journal.release.number:
-            journal.ledger = replace(journal.ledger, attempt=assumed_attempt(history, self.seen.states))
-        ending = recover(self._run, journal, self.supplies)
-        summary = _summary(f"release {journal.release.number}", ending)
-        if ending.outcome.is_open:
+        records = Records(history, self._remove_retired(), locks)
+        if records.ledger.attempt.release != records.release.number:
+            records.ledger = replace(records.ledger, attempt=assumed_attempt(history, self.seen.states))
+        result = recover(self._run, records, self.artifacts)
+        summary = _summary(f"release {records.release.number}", result)
+        if result.outcome.is_open:
             raise CtlError(summary)
-        say(summary)
+        print_message(summary)
         self._survey()
-        return journal.release
+        return records.release
 
     # --- before the first step -------------------------------------------------------------------------------------
 
     def _show(self, plan: Plan, served: Serving) -> None:
         print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
         for line in plan.images:
-            say(line)
+            print_message(line)
         retired = retired_on([*self.hosts, *self._returned], self._project, self.seen.ledger)
-        notes = [*plan.notes, *(of_retired(container, host.name) for host, container in retired)]
+        notes = [*plan.notes, *(describe_retired(container, host.name) for host, container in retired)]
         notes += plan.ended_drains(served)
         for note in notes:
-            say(f"note: {note}")
+            print_message(f"note: {note}")
 
-    def _confirm_running(self, plan: Plan, request: Request, look: Look) -> None:
+    def _confirm_running(self, plan: Plan, request: Request, observed: Observation) -> None:
         """An empty plan says that the right containers exist, and not that they work."""
         waiting = f", but the changes to {', '.join(plan.behind)} wait" if plan.behind else ""
         if not self._options.is_dry_run:
             self._remove_retired()
             attempt = self.seen.ledger.attempt
             failures = attempt.failures if attempt.release == len(self.seen.history.releases) else ()
-            if faults := failures or self._lasting_faults(plan, request, look):
+            if faults := failures or self._lasting_faults(plan, request, observed):
                 raise CtlError(f"nothing has changed, but {'; '.join(map(str, faults))}")
-        say(f"nothing to do{waiting}")
+        print_message(f"nothing to do{waiting}")
 
-    def _lasting_faults(self, plan: Plan, request: Request, look: Look) -> list[Fault]:
+    def _lasting_faults(self, plan: Plan, request: Request, observed: Observation) -> list[Fault]:
         give_up_at = time.monotonic() + GRACE_S
         while True:
-            faults = look.faults(as_it_runs(plan.result, look.hosts))
+            faults = observed.faults(unchanged_state(plan.result, observed.hosts))
             excused = self._excused(faults, plan, request)
             if self.seen.history.is_partial:  # repeating the command must not turn that into a success
                 excused = []
             lasting = [fault for fault in faults if fault.service not in excused]
             if not lasting or time.monotonic() >= give_up_at:
                 for fault in (fault for fault in faults if fault not in lasting):
-                    say(f"warning: {fault}")
+                    print_message(f"warning: {fault}")
                 return lasting
             time.sleep(POLL_S)
             self._survey()
-            look = self._look()
+            observed = self._observe()
 
     def _excused(self, faults: Sequence[Fault], plan: Plan, request: Request) -> list[str]:
         """Return the sites that are down already, what is unhealthy already, and what this run is not about."""
@@ -297,17 +301,17 @@ class Releaser:
                 excused.append(name)
         return excused
 
-    def _with_attempt(self, ledger: Ledger, plan: Plan, request: Request, look: Look) -> Ledger:
+    def _with_attempt(self, ledger: Ledger, plan: Plan, request: Request, observed: Observation) -> Ledger:
         attempt = Attempt(
             release=self.seen.history.next_number,
-            before=tuple(running_replicas(look.hosts)),
+            before=tuple(running_replicas(observed.hosts)),
             replicas={step.service.name: dict(step.replicas) for step in plan.all_steps},
-            excused=tuple(self._excused(look.faults(as_it_runs(plan.result, look.hosts)), plan, request)),
+            excused=tuple(self._excused(observed.faults(unchanged_state(plan.result, observed.hosts)), plan, request)),
         )
         # Only the balancers know the containers that 0.5.0 has started on a host that is down now.
-        servers = (server for server in look.serving.servers if server.host in ledger.urls)
+        servers = (server for server in observed.serving.servers if server.host in ledger.urls)
         ledger = ledger.with_replicas(Replica(server.id, server.host, server.service) for server in servers)
-        return replace(ledger.with_hosts(look.hosts), attempt=attempt)
+        return replace(ledger.with_hosts(observed.hosts), attempt=attempt)
 
     def _record_of(self, plan: Plan, commit: str, rollback_to: int | None) -> Release:
         running = {fingerprint for state in self.seen.states for fingerprint in state.fingerprints.values()}
@@ -329,35 +333,35 @@ class Releaser:
         )
 
 
-def _report(release: Release, plan: Plan, ending: Ending, duration_s: float) -> None:
+def _report(release: Release, plan: Plan, result: Result, duration_s: float) -> None:
     title = f"release {release.number} of {plan.result.name}"
     if release.is_restart:
         title += " (a restart)"
-    if ending.outcome is Outcome.KEPT:
-        for problem in ending.problems:
-            say(f"warning: {problem}")
-        for site in plan.result.of_kind(Kind.SITE):
-            if ending.look and (urls := ending.look.serving.urls_of(site.name)):
-                say(f"{site.name}: {' '.join(urls)}")
-            if ending.look and (cause := ending.look.serving.why_closed(site.name)):
-                say(f"note: {site.name}: {cause}")
+    if result.outcome is Outcome.KEPT:
+        for problem in result.problems:
+            print_message(f"warning: {problem}")
+        for site in plan.result.services_of_kind(Kind.SITE):
+            if result.observed and (urls := result.observed.serving.urls_of(site.name)):
+                print_message(f"{site.name}: {' '.join(urls)}")
+            if result.observed and (cause := result.observed.serving.closed_reason(site.name)):
+                print_message(f"note: {site.name}: {cause}")
         without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
-        say(f"done: {title}{without} in {duration_s:.0f} s")
+        print_message(f"done: {title}{without} in {duration_s:.0f} s")
         return
-    summary = _summary(title, ending)
-    if not ending.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):
+    summary = _summary(title, result)
+    if not result.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):
         summary += "; what a migration has changed stays"
     raise CtlError(summary)
 
 
-def _summary(title: str, ending: Ending) -> str:
-    problems = "; ".join(ending.problems)
-    if ending.outcome.is_open:
+def _summary(title: str, result: Result) -> str:
+    problems = "; ".join(result.problems)
+    if result.outcome.is_open:
         return f"{title} is unfinished: {problems}. Mend that, and run `rosterctl deploy` or `rosterctl rollback`"
-    if ending.outcome is Outcome.PARTIAL and ending.has_passed:
+    if result.outcome is Outcome.PARTIAL and result.has_passed:
         return f"only a part of {title} runs: {problems}"
-    if ending.outcome is Outcome.PARTIAL:
+    if result.outcome is Outcome.PARTIAL:
         return f"{title} has failed, and the version before is not back in full: {problems}"
     if problems:
-        return f"{title} is {ending.outcome}, but {problems}"
-    return f"{title} is {ending.outcome}"
+        return f"{title} is {result.outcome}, but {problems}"
+    return f"{title} is {result.outcome}"

@@ -16,7 +16,7 @@ from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import members, platform_of
 from rosterd_ctl.state.history import History
-from rosterd_ctl.transfer.resolve import project_for
+from rosterd_ctl.transfer.resolve import resolve_project
 
 
 def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
@@ -27,12 +27,14 @@ def deploy(checkout: Checkout, named: Sequence[str], options: Options) -> None:
     sources = Sources(config, written, checkout.variable)
     with contextlib.ExitStack() as stack:
         releaser = _releaser(checkout, targets, options, stack)
-        supplies = releaser.supplies
+        artifacts = releaser.artifacts
         engines = [host.engine for host in releaser.hosts if host.url in (*targets.hosts, *targets.others)]
         with releaser.reading_ahead():
-            built, supplies.built = local_images.prepare(supplies.local(), checkout, config, platform_of(engines))
+            built, artifacts.built = local_images.prepare(artifacts.local(), checkout, config, platform_of(engines))
         releaser.open()
-        request = Request(project_for(supplies, releaser.seen, built, sources, checkout.folder), targets.hosts, named)
+        request = Request(
+            resolve_project(artifacts, releaser.seen, built, sources, checkout.folder), targets.hosts, named
+        )
         request = replace(request, doubts=_doubts(checkout, releaser.seen.history))
         containers = [container for state in releaser.seen.states for container in state.containers]
         if any(container.service not in config["services"] for container in containers):
@@ -54,9 +56,9 @@ def restart(checkout: Checkout, named: Sequence[str], options: Options, *, with_
 
 
 def _doubts(checkout: Checkout, history: History) -> list[str]:
-    if not history.standing or not checkout.lacks(history.standing[-1].commit):
+    if not history.live_releases or not checkout.lacks(history.live_releases[-1].commit):
         return []
-    running = history.standing[-1]
+    running = history.live_releases[-1]
     doubt = (
         f"this checkout lacks the commit {running.commit} of release {running.number}, by {running.person}, "
         "so this deploy may take its changes back: pull or merge that commit"

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from rosterd_ctl.apply import snapshot
-from rosterd_ctl.console import confirm, ignore_interrupts, print_table, say
+from rosterd_ctl.console import confirm, ignore_interrupts, print_message, print_table
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.project.checkout import Checkout
@@ -57,9 +57,11 @@ def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, 
         with snapshot.stopped(lock, copy.site, snapshot.users_of(host, copy)):
             aside = snapshot.restore(lock, copy, label)
         is_running = any(container.is_running for container in host.containers(targets.project, copy.site))
-    say(f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}")
+    print_message(
+        f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}"
+    )
     if not is_running:
-        say(f"{copy.site} is stopped: `rosterctl rollback` or `rosterctl deploy` starts it")
+        print_message(f"{copy.site} is stopped: `rosterctl rollback` or `rosterctl deploy` starts it")
 
 
 def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.ExitStack) -> list[Lock]:

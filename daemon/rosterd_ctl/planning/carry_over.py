@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.project.model import Mount, Project, Service
-from rosterd_ctl.project.normalize import portable
+from rosterd_ctl.project.normalize import normalized
 from rosterd_ctl.project.ownership import ownership_of, stays_readable
 from rosterd_ctl.remote.running import DETAILS, Container, HostState
 from rosterd_ctl.state.history import History
@@ -15,7 +15,7 @@ from rosterd_ctl.state.history import History
 _OF_PROXY: Final = frozenset(("http_proxy", "https_proxy", "ftp_proxy", "all_proxy", "no_proxy"))
 
 
-def continued(project: Project, hosts: Sequence[HostState], history: History) -> Project:
+def carry_over(project: Project, hosts: Sequence[HostState], history: History) -> Project:
     services = {}
     for name, service in project.services.items():
         spelled = _as_released(service, history.services.get(name))
@@ -26,14 +26,14 @@ def continued(project: Project, hosts: Sequence[HostState], history: History) ->
 
 def _as_released(service: Service, released: Service | None) -> Service:
     """A container's digest covers the spelling of the Compose version that has read the file."""
-    if released is None or portable(_own_keys(service)) != portable(_own_keys(released)):
+    if released is None or normalized(_own_keys(service)) != normalized(_own_keys(released)):
         return service
     others = {key: value for key, value in service.definition.items() if key not in _own_keys(service)}
     return replace(service, definition=_own_keys(released) | others)
 
 
 def _own_keys(service: Service) -> dict[str, object]:
-    return {key: value for key, value in service.of_container.items() if key != "depends_on"}
+    return {key: value for key, value in service.container_definition.items() if key != "depends_on"}
 
 
 def _client_proxy(service: Service, hosts: Sequence[HostState], history: History) -> dict[str, dict[str, str]]:
@@ -75,7 +75,7 @@ def has_been_open(hosts: Sequence[HostState], history: History, service: Service
     return stays_readable(released, mount)
 
 
-def as_private_as_released(project: Project, history: History) -> Project:
+def keep_private_modes(project: Project, history: History) -> Project:
     """Git does not store who may read a file, so a colleague's clone would open a key to all users."""
     services = dict(project.services)
     for name in services.keys() & history.services.keys():

@@ -24,31 +24,31 @@ _OF_BALANCER: Final = (Port("", 80), Port("", 443))
 
 def label_errors(project: str, service: Service) -> list[str]:
     """Return what the registrar would refuse, and the slips for which a site would be missing or lack a name."""
-    container = service.as_container(project)
+    container = service.to_container(project)
     found = findings.of_labels(container, service.offered_ports)
     slips = [each.reason for each in found if each.event in ("label.misspelt", "label.split")]
     return slips or admission.objections(container, service.offered_ports)
 
 
 def label_warnings(project: str, service: Service) -> list[str]:
-    return [each.reason for each in findings.of_labels(service.as_container(project), service.offered_ports)]
+    return [each.reason for each in findings.of_labels(service.to_container(project), service.offered_ports)]
 
 
-def obstacles(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+def obstacles(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
     """Yield what would fail, or harm data. `started` has all services that get new containers."""
     for key in _RUN_BY_COMPOSE:
         if service.definition.get(key):
             yield f"a release does not apply `{key}`: do that in the image's entrypoint, or in a migration"
-    yield from _moved_mounts(wanted, service, host)
-    yield from reachability.obstacles(wanted, service, host, started)
-    yield from _attachments(wanted, service, host)
+    yield from _moved_mounts(definitions, service, host)
+    yield from reachability.obstacles(definitions, service, host, started)
+    yield from _attachments(definitions, service, host)
     yield from _taken(service, host)
-    for other, problem in shared_routes(wanted.project, service):
-        if Kind.MIGRATION not in (service.kind, other.kind) and not _run_with_one_route(wanted, service, other):
+    for other, problem in shared_routes(definitions.project, service):
+        if Kind.MIGRATION not in (service.kind, other.kind) and not _run_with_one_route(definitions, service, other):
             yield problem
-    yield from _networks(wanted, service, host)
-    yield from _volumes(wanted, service, host)
-    yield from snapshot_checks.obstacles(wanted, service, host)
+    yield from _networks(definitions, service, host)
+    yield from _volumes(definitions, service, host)
+    yield from snapshot_checks.obstacles(definitions, service, host)
 
 
 def lost_variables(service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
@@ -82,8 +82,8 @@ def require_data(mounts: Iterable[Mount], host: HostState) -> None:
         raise Refused(cause)
 
 
-def of_renaming(
-    wanted: Definitions, service: Service, departing: Sequence[tuple[HostState, Container]]
+def renaming_obstacles(
+    definitions: Definitions, service: Service, departing: Sequence[tuple[HostState, Container]]
 ) -> Iterator[str]:
     """Yield how a new service collides with one that has left the file, and may be its earlier name."""
     for there, container in departing:
@@ -92,8 +92,8 @@ def of_renaming(
                 f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
                 f"{container.name} on {there.name} first, which interrupts the site: {_removal(container, there)}"
             )
-    for host in wanted.placement.hosts[service.name]:
-        for mount in (each for each in wanted.mounts(service, host) if each.holds_data):
+    for host in definitions.placement.hosts[service.name]:
+        for mount in (each for each in definitions.mounts(service, host) if each.holds_data):
             for there, container in departing:
                 before = container.mounts.get(mount.target)
                 if not before or not before.holds_data:
@@ -116,9 +116,9 @@ def _removal(container: Container, host: HostState) -> str:
     return remove
 
 
-def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     for container in host.present(service.name):
-        for mount in wanted.mounts(service, host):
+        for mount in definitions.mounts(service, host):
             present = container.mounts.get(mount.target)
             if not present or not present.holds_data or not mount.is_writable or present.source in host.untouched:
                 continue
@@ -129,10 +129,10 @@ def _moved_mounts(wanted: Definitions, service: Service, host: HostState) -> Ite
                 )
 
 
-def _attachments(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _attachments(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
-    for other in wanted.project.services.values():
-        if other.name in service.attached_to | linked and host not in wanted.placement.hosts[other.name]:
+    for other in definitions.project.services.values():
+        if other.name in service.attached_to | linked and host not in definitions.placement.hosts[other.name]:
             yield f"it uses the container of {other.name}, on another host: give both the same x-rosterd.hosts"
         if service.name in other.attached_to and host.running(other.name):
             stop = docker_on(host.url, "stop", *(container.name for container in host.running(other.name)))
@@ -175,9 +175,11 @@ def shared_routes(project: Project, service: Service) -> Iterator[tuple[Service,
         )
 
 
-def _run_with_one_route(wanted: Definitions, one: Service, other: Service) -> bool:
+def _run_with_one_route(definitions: Definitions, one: Service, other: Service) -> bool:
     def running_routes(service: Service) -> set[str]:
-        containers = (found for host in wanted.placement.hosts[service.name] for found in host.running(service.name))
+        containers = (
+            found for host in definitions.placement.hosts[service.name] for found in host.running(service.name)
+        )
         return {route for container in containers for route in _enabled_routes(container.labels)}
 
     return bool(running_routes(one) & running_routes(other))
@@ -196,9 +198,9 @@ def _routes(labels: Mapping[str, str]) -> set[str]:
     return {f"{name}{path}" for name in names for path in paths or [""]}
 
 
-def _networks(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _networks(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     for key in service.definition.get("networks", ()):
-        network = wanted.project.networks[key]
+        network = definitions.project.networks[key]
         name, present = network["name"], host.networks.get(network["name"])
         if network.get("external"):
             if present is None:
@@ -208,9 +210,9 @@ def _networks(wanted: Definitions, service: Service, host: HostState) -> Iterato
             yield f"the network {name} has changed, and Docker cannot change one that is in use: give it a new name"
 
 
-def _volumes(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _volumes(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     for name in (mount.source for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source):
-        volume, present = wanted.project.volumes[name], host.volumes.get(name)
+        volume, present = definitions.project.volumes[name], host.volumes.get(name)
         if volume.get("external"):
             if present is None:
                 create = docker_on(host.url, "volume", "create", name)
@@ -285,11 +287,11 @@ def _items(value: str) -> set[str]:
     return set(value.replace(",", " ").split())
 
 
-def questions_of_data(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def data_questions(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     """Yield the new mounts that would take another project's data, or hide this one's."""
     mounted = {mount.source for each in host.present(service.name) for mount in each.mounts.values()}
-    data_paths = wanted.placement.layout.paths.get(host.name, {})
-    for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+    data_paths = definitions.placement.layout.paths.get(host.name, {})
+    for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
         if mount.storage is Storage.SHIPPED and data_paths.get(mount.source) in mounted:
             yield f"gets {mount.source} from this checkout, and no longer what was written on {host.name}"
         if not placed.holds_data or placed.source in mounted:

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 
 from rosterd_ctl.planning.placement import Placement, mounts_on, owned_path
 from rosterd_ctl.project.model import EXTENSION, Document, Kind, Mount, Project, Service, Storage
-from rosterd_ctl.project.normalize import portable
-from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, Container, HostState, folder_of
+from rosterd_ctl.project.normalize import normalized
+from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, Container, HostState, project_folder
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Definitions:
         """Return the folder that a release has to create for a volume, if any."""
         device = self.project.device_of(mount)
         is_new = mount.source not in host.volumes and mount.source not in host.missing
-        return device if is_new and device.startswith(f"{folder_of(self.project.name)}/") else ""
+        return device if is_new and device.startswith(f"{project_folder(self.project.name)}/") else ""
 
     def remote_needs(self, service: Service, host: HostState) -> list[Service]:
         """Return the services that this one connects to, and that do not run on its host."""
@@ -82,7 +82,7 @@ class Definitions:
             (each.target, each.is_writable, each.options, "" if each.target in anonymous else each.source)
             for each in self.mounts(service, host)
         ]
-        definition = {key: value for key, value in service.of_container.items() if key != "depends_on"}
+        definition = {key: value for key, value in service.container_definition.items() if key != "depends_on"}
         networks = [self.project.networks[key]["name"] for key in sorted(definition.get("networks", ()))]
         parts = (definition, service.image.fingerprint, mounts, networks, self._extra_hosts(service, host))
         return _hash_of(parts)
@@ -107,14 +107,14 @@ class Definitions:
         }
 
     def _service(self, service: Service, host: HostState, release: int) -> Document:
-        definition = portable(service.of_container)
+        definition = normalized(service.container_definition)
         marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
         names = self.further_names(service, host)
         marks[PEERS] = json.dumps(names)
         if service.name not in self.undetailed:
             marks[DETAILS] = _hash_of(service.details)
         definition["labels"] = definition.get("labels", {}) | marks
-        definition["image"] = service.image.tag_in(self.project.name)
+        definition["image"] = service.image.release_tag(self.project.name)
         definition["pull_policy"] = "never"
         definition["environment"] = kept_proxy(service, host) | service.environment
         if profile := service.details.get("seccomp"):

@@ -45,7 +45,7 @@ def image_changes(services: Sequence[Service], hosts: Sequence[HostState], histo
     return changes
 
 
-def lines_of(changes: Sequence[ImageChange]) -> Iterator[str]:
+def format_changes(changes: Sequence[ImageChange]) -> Iterator[str]:
     """Services with the same change share a line."""
     services: dict[str, list[str]] = {}
     for change in changes:

@@ -14,13 +14,13 @@ from rosterd_ctl.remote.running import DETAILS, PEERS, Container, HostState
 from rosterd_ctl.state.history import History
 
 
-def of_services(wanted: Definitions, created: Sequence[Service], history: History) -> Iterator[str]:
+def service_notes(definitions: Definitions, created: Sequence[Service], history: History) -> Iterator[str]:
     started = [service.name for service in created]
-    for service in wanted.project.services.values():
+    for service in definitions.project.services.values():
         is_created = service.name in started
-        own = _of_created(wanted, service, started) if is_created else _of_untouched(wanted, service)
-        yield from (f"{service.name}: {note}" for note in (*own, *_of_this_machine(wanted, service)))
-        yield from _of_mounts(wanted, service, is_created=is_created)
+        own = _of_created(definitions, service, started) if is_created else _of_untouched(definitions, service)
+        yield from (f"{service.name}: {note}" for note in (*own, *_of_this_machine(definitions, service)))
+        yield from _of_mounts(definitions, service, is_created=is_created)
     lasting = (service for service in created if service.kind is not Kind.MIGRATION)
     if names := [service.name for service in lasting if not service.restart and not history.is_job(service.name)]:
         yield (
@@ -29,69 +29,69 @@ def of_services(wanted: Definitions, created: Sequence[Service], history: Histor
         )
 
 
-def of_unused_hosts(wanted: Definitions, listed: Sequence[HostState]) -> Iterator[str]:
+def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> Iterator[str]:
     reasons = []
-    for site in wanted.project.of_kind(Kind.SITE):
+    for site in definitions.project.services_of_kind(Kind.SITE):
         if site.hosts:
             reasons.append(f"{site.name} has its own x-rosterd.hosts")
-        elif data := wanted.project.data_of(site):
+        elif data := definitions.project.data_of(site):
             reasons.append(f"{site.name} stays with its data in {data[0].target}")
     reason = ", and ".join(reasons) or "only a site runs on all hosts"
     for host in listed:
-        if not any(host in hosts for hosts in wanted.placement.hosts.values()):
+        if not any(host in hosts for hosts in definitions.placement.hosts.values()):
             yield f"no service runs on {host.name}, since {reason}"
 
 
-def _of_created(wanted: Definitions, service: Service, started: Sequence[str]) -> Iterator[str]:
-    yield from checks.label_warnings(wanted.project.name, service)
-    yield from (problem for _, problem in checks.shared_routes(wanted.project, service))
+def _of_created(definitions: Definitions, service: Service, started: Sequence[str]) -> Iterator[str]:
+    yield from checks.label_warnings(definitions.project.name, service)
+    yield from (problem for _, problem in checks.shared_routes(definitions.project, service))
     if service.unset_variables:
         yield f"these variables are left unset: {', '.join(service.unset_variables)}"
-    for host in wanted.placement.hosts[service.name]:
-        yield from reachability.warnings(wanted, service, host, started)
+    for host in definitions.placement.hosts[service.name]:
+        yield from reachability.warnings(definitions, service, host, started)
         for container in host.present(service.name):
-            for hiding in _hiding_volumes(wanted, service, host, container):
+            for hiding in _hiding_volumes(definitions, service, host, container):
                 yield f"{hiding.target} now comes from volumes_from, and its earlier data stays in {hiding.source}"
     if readable := [mount.target for mount in service.mounts if mount.digest and stays_readable(service, mount)]:
         yield (
             f"every user in its container can read {', '.join(readable)}: to prevent that, give the service a `user`, "
             "or mount a secret with `uid` and `mode`. If it has both already, change or add its `gid` after this deploy"
         )
-    if service.takes_snapshot and (bypass := snapshot_checks.bypass(wanted.project, service)):
+    if service.takes_snapshot and (bypass := snapshot_checks.bypass(definitions.project, service)):
         yield f"an undo does not restore its snapshot by itself, since {bypass}"
-    if _could_take_snapshot(wanted, service):
+    if _could_take_snapshot(definitions, service):
         yield (
             "an undo leaves its data as the new version has changed it. If all of its state lies in its own mounts, "
             "`x-rosterd: {snapshot: true}` takes that back too"
         )
 
 
-def _could_take_snapshot(wanted: Definitions, site: Service) -> bool:
+def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
     """Do not suggest a key that would be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
         return False
     with_key = site.with_options({"snapshot": True})
-    project = replace(wanted.project, services=wanted.project.services | {site.name: with_key})
-    for host in wanted.placement.hosts[site.name]:
-        if any(snapshot_checks.obstacles(replace(wanted, project=project), with_key, host)):
+    project = replace(definitions.project, services=definitions.project.services | {site.name: with_key})
+    for host in definitions.placement.hosts[site.name]:
+        if any(snapshot_checks.obstacles(replace(definitions, project=project), with_key, host)):
             return False
     return any(mount.holds_data for mount in site.mounts)
 
 
-def _of_untouched(wanted: Definitions, service: Service) -> Iterator[str]:
-    for host in wanted.placement.hosts[service.name]:
+def _of_untouched(definitions: Definitions, service: Service) -> Iterator[str]:
+    for host in definitions.placement.hosts[service.name]:
         is_of_old_client = any(PEERS not in container.labels for container in host.running(service.name))
-        if is_of_old_client and service.kind is not Kind.DATA and (names := wanted.further_names(service, host)):
+        if is_of_old_client and service.kind is not Kind.DATA and (names := definitions.further_names(service, host)):
             yield f"on {host.name} it can look up {', '.join(names)} only after its next change"
         for container in host.present(service.name):
             if container.release is not None and service.kind is not Kind.MIGRATION:
-                for correction in _corrections(wanted, service, host, container):
+                for correction in _corrections(definitions, service, host, container):
                     yield f"{correction} only after its next change, such as a new label"
 
 
-def _corrections(wanted: Definitions, service: Service, host: HostState, container: Container) -> Iterator[str]:
+def _corrections(definitions: Definitions, service: Service, host: HostState, container: Container) -> Iterator[str]:
     """Yield what a new container would have, although this one counts as current."""
-    for hiding in _hiding_volumes(wanted, service, host, container):
+    for hiding in _hiding_volumes(definitions, service, host, container):
         yield f"it has a volume of its own at {hiding.target}, and gets that of volumes_from"
     is_of_old_client = DETAILS not in container.labels
     if is_of_old_client and service.required_mounts:
@@ -100,25 +100,25 @@ def _corrections(wanted: Definitions, service: Service, host: HostState, contain
         yield "an edit of its seccomp profile applies"
     for mount in service.mounts:
         mounted = container.mounts.get(mount.target)
-        if not mounted or not mounted.source.startswith(shipped_path(wanted.project.name, mount)):
+        if not mounted or not mounted.source.startswith(shipped_path(definitions.project.name, mount)):
             continue
         is_unowned = is_of_old_client and mounted.source in host.untouched and ownership_of(service, mount)
-        if is_unowned or mounted.source != owned_path(wanted.project.name, service, mount):
+        if is_unowned or mounted.source != owned_path(definitions.project.name, service, mount):
             yield f"{mount.target} gets its owner and mode"
 
 
-def _hiding_volumes(wanted: Definitions, service: Service, host: HostState, container: Container) -> list[Mount]:
+def _hiding_volumes(definitions: Definitions, service: Service, host: HostState, container: Container) -> list[Mount]:
     """0.5.0 has put an empty volume over one of `volumes_from`."""
     lending = [lender for entry in service.definition.get("volumes_from", ()) for lender in lenders(entry, host)]
     lent = {mount.source for lender in lending for mount in lender.mounts.values()}
-    borrowed = wanted.borrowed(service, host)
+    borrowed = definitions.borrowed(service, host)
     mounts = (mount for mount in container.mounts.values() if mount.storage is Storage.VOLUME)
     return [mount for mount in mounts if mount.target in borrowed and mount.source not in lent]
 
 
-def _of_this_machine(wanted: Definitions, service: Service) -> Iterator[str]:
+def _of_this_machine(definitions: Definitions, service: Service) -> Iterator[str]:
     """Yield what a service has from the machine that once deployed it."""
-    for host in wanted.placement.hosts[service.name]:
+    for host in definitions.placement.hosts[service.name]:
         if names := kept_proxy(service, host):
             yield (
                 f"it keeps {', '.join(names)} from the proxy settings of Docker's client, with any password in them: "
@@ -132,16 +132,16 @@ def _of_this_machine(wanted: Definitions, service: Service) -> Iterator[str]:
                 yield f"{mount.target} is {mount.source} of {host.name}, and empty if that is missing: {remedy}"
 
 
-def _of_mounts(wanted: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:
-    for host in wanted.placement.hosts[service.name]:
-        for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+def _of_mounts(definitions: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:
+    for host in definitions.placement.hosts[service.name]:
+        for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
             where = f"{placed.source} on {host.name}"
             recorded = host.data.get(service.name, {}).get(mount.target, placed.source)
             if is_created and placed.holds_data and recorded != placed.source:
                 yield f"{service.name} gets {where} at {mount.target}, and its earlier data stays in {recorded}"
-            elif is_created and (device := wanted.project.device_of(mount)):
+            elif is_created and (device := definitions.project.device_of(mount)):
                 yield f"the volume {mount.source} lies at {device} on {host.name}"
             elif mount.storage is Storage.DATA and is_created:
                 yield f"the folder {mount.source!r} is data, and lies at {where}"
-            elif mount.storage is Storage.SEEDED and placed.source != shipped_path(wanted.project.name, mount):
+            elif mount.storage is Storage.SEEDED and placed.source != shipped_path(definitions.project.name, mount):
                 yield f"{mount.source} is not sent, since an app may have written {where}: to send it, add :ro"

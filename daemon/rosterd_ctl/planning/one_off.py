@@ -9,7 +9,7 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.checks import require_data
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.placement import as_placed
+from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Document, Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -52,9 +52,9 @@ def enterable(service: str, hosts: Sequence[HostState], history: History, urls: 
     return sorted(found, key=lambda located: (located[0].name, located[1].name))
 
 
-def fittest(candidates: Sequence[Located], history: History, serving: Serving) -> Located:
+def best_container(candidates: Sequence[Located], history: History, serving: Serving) -> Located:
     """A container on trial may be gone in a moment, so one of the kept release comes first."""
-    kept = {release.number for release in history.standing}
+    kept = {release.number for release in history.live_releases}
 
     def fitness(located: Located) -> tuple[bool, int, bool, bool]:
         _, container = located
@@ -139,7 +139,7 @@ def one_off(
     if not (has_command or service.kind is Kind.MIGRATION or history.is_job(name)):
         raise Refused(f"this would start a second {name}: give a command, as in `rosterctl run {name} sh`")
     names = {other: _host_names(other, history) for other in project.services}
-    definitions = Definitions(project, as_placed(project, names, hosts, history.layout))
+    definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
     placed = definitions.placement.hosts[name]
     if not placed:
         raise Refused(f"{name} belongs on {', '.join(names[name])}, which does not respond: check that host")
@@ -147,7 +147,7 @@ def one_off(
     require_data(definitions.mounts(service, host), host)
     if project.data_of(service) and _may_restore_snapshot(history):
         raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
-    return OneOff(definitions, service, host, history.standing[-1].number)
+    return OneOff(definitions, service, host, history.live_releases[-1].number)
 
 
 def _may_restore_snapshot(history: History) -> bool:

@@ -15,7 +15,7 @@ from rosterd_ctl.hints import docker_on
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
-from rosterd_ctl.remote.running import HostState, folder_of
+from rosterd_ctl.remote.running import HostState, project_folder
 from rosterd_ctl.state.history import Layout
 
 
@@ -61,7 +61,7 @@ def place(project: Project, urls: Sequence[str], hosts: Sequence[HostState], bef
     return Placement(placed, layout)
 
 
-def as_placed(
+def placement_on(
     project: Project, names: Mapping[str, Collection[str]], hosts: Sequence[HostState], layout: Layout
 ) -> Placement:
     """Return the placement of a release that has run before. `names` has the hosts of each service."""
@@ -149,7 +149,7 @@ def _refuse_split_data(project: Project, placed: Mapping[str, Sequence[HostState
 
 def shipped_path(project: str, mount: Mount) -> str:
     """Each content has a folder of its own, so that the old version keeps its files."""
-    return f"{folder_of(project)}/{mount.storage}/{mount.digest}/content"
+    return f"{project_folder(project)}/{mount.storage}/{mount.digest}/content"
 
 
 def owned_path(project: str, service: Service, mount: Mount) -> str:
@@ -197,7 +197,7 @@ def _paths_in_use(project: str, services: Sequence[Service], host: HostState) ->
                 present = container.mounts.get(mount.target)
                 if mount.storage not in (Storage.DATA, Storage.SEEDED) or not present:
                     continue
-                is_shipped = present.source.startswith(f"{folder_of(project)}/{Storage.SHIPPED}/")
+                is_shipped = present.source.startswith(f"{project_folder(project)}/{Storage.SHIPPED}/")
                 if present.storage is Storage.PATH and not is_shipped and present.source not in host.untouched:
                     yield container.name, mount, present.source
 
@@ -217,7 +217,7 @@ def _new_path(project: str, mount: Mount, known: Mapping[str, str], host: HostSt
             "To begin with an empty one, move it away for this deploy"
         )
     inside = "/".join("_parent" if part == ".." else part for part in parts)
-    return f"{folder_of(project)}/{Storage.DATA}/{inside}"
+    return f"{project_folder(project)}/{Storage.DATA}/{inside}"
 
 
 def mounts_on(project: str, service: Service, host: HostState, layout: Layout) -> list[Mount]:

@@ -10,9 +10,9 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning import checks, notes
-from rosterd_ctl.planning.carry_over import continued, predates_details
+from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.image_changes import image_changes, lines_of
+from rosterd_ctl.planning.image_changes import format_changes, image_changes
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
@@ -47,14 +47,14 @@ class Step:
     """The services that must find its new address. An app's own site is not among them."""
 
     @property
-    def why_stopped_first(self) -> str:
+    def stop_first_reason(self) -> str:
         if self.apps:
             return f"it is one unit with {', '.join(app.service.name for app in self.apps)}"
-        return self.service.why_stopped_first
+        return self.service.stop_first_reason
 
     def __str__(self) -> str:
-        if self.action is Action.SWITCH and self.why_stopped_first:
-            return f"stop first, and hold requests, since {self.why_stopped_first}"
+        if self.action is Action.SWITCH and self.stop_first_reason:
+            return f"stop first, and hold requests, since {self.stop_first_reason}"
         return self.action.value
 
 
@@ -80,7 +80,7 @@ class Request:
 class Plan:
     """`result` is the project that runs afterwards. `left` says why each service without a step has none."""
 
-    wanted: Definitions
+    definitions: Definitions
     result: Project
     steps: Sequence[Step]
     removed: Sequence[str]
@@ -118,9 +118,9 @@ class Plan:
     def rows(self) -> Iterator[tuple[str, ...]]:
         """Yield each service with its kind, its hosts, and what happens to it."""
         happenings = {step.service.name: str(step) for step in self.all_steps} | dict(self.left)
-        project = self.wanted.project
+        project = self.definitions.project
         for name, happening in happenings.items():
-            hosts = ", ".join(host.name for host in self.wanted.placement.hosts[name])
+            hosts = ", ".join(host.name for host in self.definitions.placement.hosts[name])
             service = project.services[name]
             yield name, APP if units.sites_of(project, service) else service.kind, hosts, happening
         for name in self.removed:
@@ -135,7 +135,7 @@ def _created_by(steps: Sequence[Step]) -> list[Service]:
     return [step.service for step in steps if not step.action.keeps_container]
 
 
-def plan_of(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
+def make_plan(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
     """Raises Refused, with all obstacles."""
     return Planner(request, hosts, history).plan()
 
@@ -174,15 +174,15 @@ class Planner:
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
         self._request, self._hosts, self._history = request, hosts, history
         self._released = history.current or Project(request.project.name, {})
-        self._wanted = self._definitions()
-        self._project = self._wanted.project
+        self._definitions = self._make_definitions()
+        self._project = self._definitions.project
         self._services = self._project.services
-        self._placed = self._wanted.placement.hosts
+        self._placed = self._definitions.placement.hosts
 
-    def _definitions(self) -> Definitions:
+    def _make_definitions(self) -> Definitions:
         request, hosts, history = self._request, self._hosts, self._history
         prepared = _to_roll_back if request.is_rollback else _to_deploy
-        project = continued(prepared(request.project, history), hosts, history)
+        project = carry_over(prepared(request.project, history), hosts, history)
         return Definitions(project, place(project, request.urls, hosts, history.layout))
 
     def plan(self) -> Plan:
@@ -196,13 +196,13 @@ class Planner:
         changes = image_changes(created, self._hosts, self._history)
         downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
         return Plan(
-            wanted=self._wanted,
+            definitions=self._definitions,
             result=self._result(untouched, outdated, removed),
             steps=steps,
             removed=removed,
             left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
-            images=list(lines_of(changes)),
+            images=list(format_changes(changes)),
             notes=list(dict.fromkeys(self._notes(created))),
             questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
         )
@@ -257,9 +257,9 @@ class Planner:
             has_definition = container.labels.get(CONFIG_HASH, "") == self._request.config_hashes.get(service.name)
             return has_image and has_definition and not has_shipped_files and not host.misplaced(container)
         has_passed = service.kind is Kind.DATA or any(
-            each.number == container.release for each in self._history.standing
+            each.number == container.release for each in self._history.live_releases
         )
-        return has_passed and self._wanted.matches(container.labels, service, host)
+        return has_passed and self._definitions.matches(container.labels, service, host)
 
     def _replicas(self, service: Service, host: HostState) -> int:
         """Without a number in the file, a service that was scaled by hand keeps its size."""
@@ -289,7 +289,7 @@ class Planner:
         """Go through the kinds in their order. A service comes after its migrations and its missing dependencies."""
         steps: dict[str, Step] = {}
         begun: set[str] = set()
-        due = [service for kind in Kind for service in self._project.of_kind(kind) if self._is_due(service)]
+        due = [service for kind in Kind for service in self._project.services_of_kind(kind) if self._is_due(service)]
 
         def add(service: Service) -> None:
             if service.name in begun:
@@ -329,7 +329,7 @@ class Planner:
         if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
             return False
         # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
-        are_sites_up = not any(map(self._is_missing, self._project.of_kind(Kind.SITE)))
+        are_sites_up = not any(map(self._is_missing, self._project.services_of_kind(Kind.SITE)))
         if are_sites_up and not units.is_named_as_job(service):
             return False
         return units.may_prepare_sites(self._project, service)
@@ -380,7 +380,7 @@ class Planner:
                 for container in host.of(service.name):
                     yield from checks.missing_data(container.mounts.values(), host)
                 continue
-            yield from checks.missing_data(self._wanted.mounts(service, host), host)
+            yield from checks.missing_data(self._definitions.mounts(service, host), host)
             has_other_image = host.data_images.get(service.name) not in (None, service.image.fingerprint)
             if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
                 yield f"it is gone, and another image has run on its data: run `rosterctl deploy {service.name}`"
@@ -394,13 +394,14 @@ class Planner:
         for service in created:
             if not any(host.of(service.name) for host in self._hosts):
                 obstacles += (
-                    f"{service.name}: {each}" for each in checks.of_renaming(self._wanted, service, departing)
+                    f"{service.name}: {each}"
+                    for each in checks.renaming_obstacles(self._definitions, service, departing)
                 )
             obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
             obstacles += (f"{service.name}: {lost}" for lost in self._lost_variables(service))
             for host in self._placed[service.name]:
                 obstacles += (
-                    f"{service.name}: {each}" for each in checks.obstacles(self._wanted, service, host, names)
+                    f"{service.name}: {each}" for each in checks.obstacles(self._definitions, service, host, names)
                 )
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
@@ -440,8 +441,10 @@ class Planner:
         if any(service.kind is Kind.SITE for service in created):
             for job in filter(self._is_init_job, created):
                 yield f"{job.name} may be an init job, and starts before the sites. If it needs one, add a depends_on"
-        yield from notes.of_services(self._wanted, created, self._history)
-        yield from notes.of_unused_hosts(self._wanted, [host for host in self._hosts if host.url in self._request.urls])
+        yield from notes.service_notes(self._definitions, created, self._history)
+        yield from notes.unused_host_notes(
+            self._definitions, [host for host in self._hosts if host.url in self._request.urls]
+        )
 
     def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
         layout = self._history.layout
@@ -450,7 +453,7 @@ class Planner:
             changes = list(checks.questions(self._project.name, service, self._hosts, released))
             for host in self._hosts:
                 if host in self._placed[service.name]:
-                    changes += checks.questions_of_data(self._wanted, service, host)
+                    changes += checks.data_questions(self._definitions, service, host)
                 elif host.running(service.name):
                     changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
             yield from (f"{service.name}: {each}" for each in changes)

@@ -13,19 +13,21 @@ from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import HostState
 
 
-def obstacles(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+def obstacles(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
     """Yield the failing connections that the Compose file names."""
-    for other in wanted.remote_needs(service, host):
+    for other in definitions.remote_needs(service, host):
         if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
             continue  # nothing listens there, so this is only an order of starts
-        if _remedy_of_ports(wanted, other, started):
-            yield _problem(wanted, service, host, other, started)
+        if _remedy_of_ports(definitions, other, started):
+            yield _problem(definitions, service, host, other, started)
 
 
-def warnings(wanted: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+def warnings(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
     """Yield the other ones, since an app may have the name of its database in its source."""
-    for other in wanted.remote_peers(service, host):
-        if _may_dial(wanted.project, service, other) and (problem := _problem(wanted, service, host, other, started)):
+    for other in definitions.remote_peers(service, host):
+        if _may_dial(definitions.project, service, other) and (
+            problem := _problem(definitions, service, host, other, started)
+        ):
             yield problem
 
 
@@ -35,13 +37,17 @@ def _may_dial(project: Project, service: Service, other: Service) -> bool:
     if service.kind is Kind.DATA:
         return False
     # A worker has the ports of the image that it shares with a site, but does not listen on them.
-    has_own_image = all(site.image.fingerprint != other.image.fingerprint for site in project.of_kind(Kind.SITE))
+    has_own_image = all(
+        site.image.fingerprint != other.image.fingerprint for site in project.services_of_kind(Kind.SITE)
+    )
     return other.kind is Kind.DATA or (has_own_image and bool(other.offered_ports))
 
 
-def _problem(wanted: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]) -> str:
-    project, remedies = wanted.project, []
-    if remedy := _remedy_of_ports(wanted, other, started):
+def _problem(
+    definitions: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]
+) -> str:
+    project, remedies = definitions.project, []
+    if remedy := _remedy_of_ports(definitions, other, started):
         remedies.append(remedy)
     for end in (service, other):
         networks = [project.networks[key] for key in end.definition.get("networks", ())]
@@ -49,7 +55,7 @@ def _problem(wanted: Definitions, service: Service, host: HostState, other: Serv
             remedies.append(f"add {end.name} to a network that is not `internal`")
     if not remedies:
         return ""
-    there = wanted.placement.hosts[other.name][0]
+    there = definitions.placement.hosts[other.name][0]
     problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
     if service.name in units.sites_of(project, other) and not other.hosts and not project.data_of(other):
         problem += f". To run {other.name} on each host of the site instead, set its x-rosterd.kind: app"
@@ -58,8 +64,8 @@ def _problem(wanted: Definitions, service: Service, host: HostState, other: Serv
     return problem
 
 
-def _remedy_of_ports(wanted: Definitions, other: Service, started: Collection[str]) -> str:
-    there = wanted.placement.hosts[other.name][0]
+def _remedy_of_ports(definitions: Definitions, other: Service, started: Collection[str]) -> str:
+    there = definitions.placement.hosts[other.name][0]
     applied = [port for container in there.present(other.name) for port in container.ports]
     if not other.publishes_at(there.address):
         number = next(iter(other.offered_ports), "PORT")

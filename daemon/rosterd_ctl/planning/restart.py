@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning.carry_over import continued, predates_details
+from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.placement import Placement, as_placed
+from rosterd_ctl.planning.placement import Placement, placement_on
 from rosterd_ctl.planning.plan import Action, Plan, Planner, Request
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import HostState
@@ -41,7 +41,7 @@ def restart_request(
 def _require_restartable(name: str, project: Project, history: History) -> None:
     if name not in project.services:
         known = ", ".join(project.services)
-        raise Refused(f"release {history.standing[-1].number} has no service {name}: name one of {known}")
+        raise Refused(f"release {history.live_releases[-1].number} has no service {name}: name one of {known}")
     if project.services[name].kind is Kind.MIGRATION or history.is_job(name):
         raise Refused(f"{name} runs once, and a restart never repeats that: to run it again, `rosterctl run {name}`")
 
@@ -71,7 +71,7 @@ def _kept_placement(project: Project, hosts: Sequence[HostState], history: Histo
         if names[name] and not placed[name] and service.kind is not Kind.MIGRATION:
             raise Refused(f"{name} is on {names[name][0]}, which does not respond: bring it back, or deploy without it")
     before = history.layout
-    paths = before.paths | as_placed(project, names, hosts, before).layout.paths
+    paths = before.paths | placement_on(project, names, hosts, before).layout.paths
     urls = {name: url for name, url in before.urls.items() if name in reached}
     return Placement(placed, replace(before, urls=urls, paths=paths))
 
@@ -82,8 +82,8 @@ class RestartPlanner(Planner):
     def plan(self) -> Plan:
         return replace(super().plan(), result=self._request.project, behind=[])
 
-    def _definitions(self) -> Definitions:
-        project = continued(self._request.project, self._hosts, self._history)
+    def _make_definitions(self) -> Definitions:
+        project = carry_over(self._request.project, self._hosts, self._history)
         undetailed = [name for name in project.services if predates_details(name, self._hosts)]
         return Definitions(project, _kept_placement(project, self._hosts, self._history), undetailed)
 

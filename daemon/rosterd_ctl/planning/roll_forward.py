@@ -13,7 +13,7 @@ from rosterd_ctl.state.history import History
 def drops_protection(plan: Plan, history: History) -> bool:
     """Such a release runs only if it has passed: a site is better down than open."""
     for service in plan.created:
-        hosts = plan.wanted.placement.hosts[service.name]
+        hosts = plan.definitions.placement.hosts[service.name]
         before = [container.labels for host in hosts for container in host.present(service.name)]
         if released := history.services.get(service.name):
             before.append(released.labels)
@@ -22,7 +22,7 @@ def drops_protection(plan: Plan, history: History) -> bool:
     return False
 
 
-def steps_forward(plan: Plan, sites: Collection[str]) -> list[Step]:
+def roll_forward_steps(plan: Plan, sites: Collection[str]) -> list[Step]:
     """Return the steps of these sites and of the workers. A worker of another site's image stays with that site."""
     of_sites = [step for step in plan.steps if step.service.kind is Kind.SITE]
     going = [step for step in of_sites if step.service.name in sites]

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import EXTENSION, Kind, Mount, Project, Service, Storage
-from rosterd_ctl.remote.running import Container, HostState, lock_of
+from rosterd_ctl.remote.running import Container, HostState, lock_name
 
 
 def unit_of(project: Project, site: Service) -> list[Service]:
@@ -21,9 +21,11 @@ def sources_of(mounts: Iterable[Mount]) -> list[str]:
     return sorted(source for source in sources if not _lies_in(source, sources - {source}))
 
 
-def planned_sources(wanted: Definitions, site: Service, host: HostState) -> list[str]:
+def planned_sources(definitions: Definitions, site: Service, host: HostState) -> list[str]:
     return sources_of(
-        mount for part in _on(wanted, unit_of(wanted.project, site), host) for mount in wanted.mounts(part, host)
+        mount
+        for part in _on(definitions, unit_of(definitions.project, site), host)
+        for mount in definitions.mounts(part, host)
     )
 
 
@@ -32,16 +34,16 @@ def has_mounted(container: Container, sources: Collection[str]) -> bool:
 
 
 def writers(project: str, containers: Iterable[Container], sources: Collection[str]) -> list[Container]:
-    running = (container for container in containers if container.is_running and container.name != lock_of(project))
+    running = (container for container in containers if container.is_running and container.name != lock_name(project))
     return [container for container in running if _may_write(container.mounts.values(), sources)]
 
 
-def obstacles(wanted: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     if not service.takes_snapshot:
         return
-    unit = unit_of(wanted.project, service)
-    causes = [cause for part in unit for cause in _foreign_mounts(wanted.project, part, host)]
-    for cause in causes or _other_writers(wanted, unit, planned_sources(wanted, service, host), host):
+    unit = unit_of(definitions.project, service)
+    causes = [cause for part in unit for cause in _foreign_mounts(definitions.project, part, host)]
+    for cause in causes or _other_writers(definitions, unit, planned_sources(definitions, service, host), host):
         yield f"{cause}, or remove {EXTENSION}.snapshot"
 
 
@@ -78,10 +80,10 @@ def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iter
                 yield f"a snapshot cannot take back {mount.source}, which has a driver or its options: {remedy}"
 
 
-def _other_writers(wanted: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
+def _other_writers(definitions: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
     known = {part.name for part in unit}
-    for other in _on(wanted, wanted.project.services.values(), host):
-        if other in unit or not _may_write(wanted.mounts(other, host), sources):
+    for other in _on(definitions, definitions.project.services.values(), host):
+        if other in unit or not _may_write(definitions.mounts(other, host), sources):
             continue
         known.add(other.name)
         if other.kind is Kind.MIGRATION:
@@ -89,12 +91,12 @@ def _other_writers(wanted: Definitions, unit: list[Service], sources: list[str],
         else:
             yield f"a snapshot would take back what {other.name} writes to its data: give that mount :ro"
     siblings = (container for container in host.containers if container.service not in known)
-    for container in writers(wanted.project.name, (*siblings, *host.neighbours), sources):
+    for container in writers(definitions.project.name, (*siblings, *host.neighbours), sources):
         yield f"{container.name} on {host.name} may write its data too: stop that container"
 
 
-def _on(wanted: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:
-    return [service for service in services if host in wanted.placement.hosts[service.name]]
+def _on(definitions: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:
+    return [service for service in services if host in definitions.placement.hosts[service.name]]
 
 
 def _may_write(mounts: Iterable[Mount], sources: Collection[str]) -> bool:

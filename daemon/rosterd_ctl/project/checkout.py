@@ -239,10 +239,10 @@ class Checkout:
         if not self._unset:
             return []
         template = self._template()
-        of_services = map(Path, re.findall(r"(?m)^ +- path: (/.*)\n +required:", template))
-        paths = [*self._variable_files(), *self._files, *of_services]
+        service_notes = map(Path, re.findall(r"(?m)^ +- path: (/.*)\n +required:", template))
+        paths = [*self._variable_files(), *self._files, *service_notes]
         files = {str(path): self._env_files.text_of(path) for path in paths}
-        return list(dict.fromkeys(complaints.of_unset(name, template, files) for name in self._unset))
+        return list(dict.fromkeys(complaints.describe_unset(name, template, files) for name in self._unset))
 
     def _silenced(self) -> dict[str, str]:
         """Return the variables that keep Compose from warning about the tail of a password."""
@@ -251,14 +251,14 @@ class Checkout:
 
     def _targets_in(self, written: Document) -> Targets:
         own = _extension(written, "", ("hosts", "balancers", "addresses"))
-        of_services = [
+        service_notes = [
             _extension(each, f"{name}: ", _SERVICE_KEYS) for name, each in written.get("services", {}).items()
         ]
         targets = Targets(
             name=written["name"],
             hosts=self._selection.hosts or own.get("hosts", (OWN_ENGINE,)),
             balancers=own.get("balancers", ()),
-            others=[url for each in of_services for url in each.get("hosts", ())],
+            others=[url for each in service_notes for url in each.get("hosts", ())],
             addresses=own.get("addresses", {}),
         )
         if strangers := targets.addresses.keys() - {*targets.urls, *own.get("hosts", ())}:

@@ -36,7 +36,7 @@ def is_surely_variable(name: str, template: str) -> bool:
     return f"${{{name}}}" in template
 
 
-def of_unset(name: str, template: str, files: Mapping[str, str]) -> str:
+def describe_unset(name: str, template: str, files: Mapping[str, str]) -> str:
     """Name the variable, or only its place among these files if it may be a part of a value."""
     if is_surely_variable(name, template):
         return f"the variable {name} is not set: set it, name its file with --env-file, or write ${{{name}:-DEFAULT}}"

@@ -45,7 +45,7 @@ def with_free_input(
             yield [*_COMMAND[:-1], file], client.without_proxy(_environ(environ), Path(folder))
 
 
-def objection(environ: Mapping[str, str], document: Document) -> str:
+def validation_error(environ: Mapping[str, str], document: Document) -> str:
     """Return why Compose cannot read a document; empty if it can."""
     done = run([*_COMMAND, "config", "--quiet"], _environ(environ), _text_of(document))
     return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else ""

@@ -11,7 +11,7 @@ from rosterd_ctl.project.model import APP, COMPLETED, EXTENSION, Document, Image
 from rosterd_node.registrar.labels import labels_of
 
 
-def project_of(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
+def build_project(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
     """Read Compose's resolved file, given the image and the mounts of each service. Raises Refused."""
     services = {name: _service(name, each, images[name], mounts[name]) for name, each in config["services"].items()}
     services = {name: service.with_options(_options(service, config)) for name, service in services.items()}
@@ -97,7 +97,7 @@ def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]
 
     awaited = {name for each in services.values() for name, condition in each.needs.items() if condition == COMPLETED}
     awaited.update(name for name, service in services.items() if service.declared_kind == Kind.MIGRATION)
-    sites = {name for name, each in services.items() if labels_of(each.as_container(config["name"]))} - awaited
+    sites = {name for name, each in services.items() if labels_of(each.to_container(config["name"]))} - awaited
     of_sites = {origin for name in sites for origin in origins(services[name])}
     # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
     migrated = {

@@ -119,7 +119,7 @@ class Image:
     def __str__(self) -> str:
         return f"{self.name.partition('@')[0]}@{self.fingerprint[:8]}"
 
-    def tag_in(self, project: str) -> str:
+    def release_tag(self, project: str) -> str:
         return f"{RELEASE_IMAGES}:{project}.{self.fingerprint}"
 
 
@@ -170,10 +170,10 @@ class Service:
 
     def without_details(self) -> Service:
         options = {key: value for key, value in self.options.items() if key not in self.details}
-        return replace(self, definition=self.of_container).with_options(options)
+        return replace(self, definition=self.container_definition).with_options(options)
 
     @property
-    def of_container(self) -> Document:
+    def container_definition(self) -> Document:
         return {key: value for key, value in self.definition.items() if key != EXTENSION}
 
     @property
@@ -221,7 +221,7 @@ class Service:
     def version(self) -> object:
         """Equal for the same service from any checkout."""
         mounts = [(each.store, each.target, each.digest) for each in self.mounts]
-        return self.of_container, self.image.fingerprint, mounts
+        return self.container_definition, self.image.fingerprint, mounts
 
     @property
     def offered_ports(self) -> tuple[int, ...]:
@@ -252,7 +252,7 @@ class Service:
         return str(self.definition.get("deploy", {}).get("update_config", {}).get("order", ""))
 
     @property
-    def why_stopped_first(self) -> str:
+    def stop_first_reason(self) -> str:
         """Why two versions of a site cannot run side by side; empty if they can."""
         networks = self.definition.get("networks", {}).values()
         written = [mount.target for mount in self.mounts if mount.holds_data]
@@ -280,7 +280,7 @@ class Service:
     def uses(self, other: str) -> bool:
         return other in self.upstreams or self.connects_to(other)
 
-    def as_container(self, project: str) -> Container:
+    def to_container(self, project: str) -> Container:
         """Return what a registrar would see of it."""
         of_compose = {"project": project, "service": self.name, "container-number": "1"}
         labels = self.labels | {f"com.docker.compose.{key}": value for key, value in of_compose.items()}
@@ -313,7 +313,7 @@ class Project:
     volumes: Document = field(default_factory=dict)
     networks: Document = field(default_factory=dict)
 
-    def of_kind(self, kind: Kind) -> list[Service]:
+    def services_of_kind(self, kind: Kind) -> list[Service]:
         return [service for service in self.services.values() if service.kind is kind]
 
     def with_services_of(self, other: Project, names: Collection[str]) -> Project:
@@ -325,7 +325,7 @@ class Project:
     @property
     def version(self) -> object:
         """Equal for two projects between which a rollback would change nothing."""
-        services = (*self.of_kind(Kind.SITE), *self.of_kind(Kind.WORKER))
+        services = (*self.services_of_kind(Kind.SITE), *self.services_of_kind(Kind.WORKER))
         return {service.name: (service.version, service.details) for service in services}
 
     def device_of(self, mount: Mount) -> str:

@@ -8,7 +8,7 @@ from copy import deepcopy
 from rosterd_ctl.project.model import Document
 
 
-def portable(definition: Document) -> Document:
+def normalized(definition: Document) -> Document:
     """Return a service's keys as every supported version reads them, whichever has printed them."""
     keys = deepcopy(definition)
     _spell_limits(keys)

@@ -17,7 +17,7 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.compose import HOME
 from rosterd_ctl.project.model import CONTENT, Document, LocalPath, Mount, Storage, bound_device
-from rosterd_ctl.project.upstreams import upstreams_in
+from rosterd_ctl.project.upstreams import parse_upstreams
 
 SEEDED_AT: Final = 1_000_000_000
 """A seeded file has this time until an app writes it."""
@@ -173,7 +173,7 @@ class Sources:
         digest = hashed.hexdigest()[:24]
         self.archives[digest] = archive.getvalue()
         is_of_proxy = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
-        upstreams = upstreams_in(content for _, content in entries if is_of_proxy)
+        upstreams = parse_upstreams(content for _, content in entries if is_of_proxy)
         return replace(mount, digest=digest, modes=modes, upstreams=frozenset(upstreams))
 
 

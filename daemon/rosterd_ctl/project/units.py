@@ -103,11 +103,11 @@ def _works_in_background(service: Service) -> bool:
 
 
 def _guessed_data(project: Project) -> list[Service]:
-    return [service for service in project.of_kind(Kind.DATA) if not service.declared_kind]
+    return [service for service in project.services_of_kind(Kind.DATA) if not service.declared_kind]
 
 
 def _sites_before(project: Project, service: Service) -> dict[str, str]:
-    sites = project.of_kind(Kind.SITE)
+    sites = project.services_of_kind(Kind.SITE)
     if service.declared_kind == APP:
         return {site.name: "the file says so" for site in sites if len(sites) == 1 or site.uses(service.name)}
     if service.declared_kind:

@@ -13,7 +13,7 @@ _OF_NGINX: Final = re.compile(
 _GROUP: Final = re.compile(rb"\bupstream\s+([\w.-]+)\s*\{")
 
 
-def upstreams_in(files: Iterable[bytes]) -> set[str]:
+def parse_upstreams(files: Iterable[bytes]) -> set[str]:
     text = b"\n".join(_COMMENT.sub(b"", content) for content in files if b"_pass" in content or b"upstream" in content)
     groups = set(_GROUP.findall(text))
     hosts = (found[1] for found in _OF_NGINX.finditer(text) if found[0].startswith(b"server") or found[1] not in groups)

@@ -10,8 +10,8 @@ from typing import Final
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.balancer_views import View, hold_problem, parse_serving
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
 from rosterd_ctl.remote.serving import SHORT_ID, Serving
 
@@ -26,22 +26,22 @@ def serving(hosts: Sequence[Host], project: str, skipped: Collection[str] = ()) 
 
     def look_at(host: Host) -> None:
         try:
-            views[host.name] = view_of(host)
+            views[host.name] = read_view(host)
         except FAILURES as error:
-            silent[host.name] = cause_of(error)
+            silent[host.name] = describe_error(error)
 
     in_parallel(look_at, [host for host in hosts if host.settings and host.name not in skipped])
-    return serving_in(views, silent, project, skipped)
+    return parse_serving(views, silent, project, skipped)
 
 
-def why_maybe_visited(hosts: Sequence[Host], deploy: str) -> str:
+def possible_traffic_reason(hosts: Sequence[Host], deploy: str) -> str:
     """Return nothing only if every balancer vouches that a deploy's new version has had no request."""
     balancers = [host for host in hosts if host.settings]
     try:
-        views = in_parallel(view_of, balancers)
+        views = in_parallel(read_view, balancers)
     except FAILURES as error:
-        return f"a balancer does not respond: {cause_of(error)}"
-    return doubt_of_hold({host.name: view for host, view in zip(balancers, views, strict=True)}, deploy)
+        return f"a balancer does not respond: {describe_error(error)}"
+    return hold_problem({host.name: view for host, view in zip(balancers, views, strict=True)}, deploy)
 
 
 def retire(host: Host, container_ids: Collection[str]) -> bool:
@@ -56,7 +56,7 @@ def retire(host: Host, container_ids: Collection[str]) -> bool:
     return exit_code == 0
 
 
-def view_of(host: Host) -> View:
+def read_view(host: Host) -> View:
     status, members = in_parallel(partial(_ask, host), ("status", "members"))
     if not status["haproxy"]["reachable"]:
         raise CtlError(f"HAProxy does not respond: {status['haproxy']['error']}")

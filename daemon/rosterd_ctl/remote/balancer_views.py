@@ -41,7 +41,9 @@ class View:
                     yield service, row
 
 
-def serving_in(views: Mapping[str, View], silent: Mapping[str, str], project: str, skipped: Collection[str]) -> Serving:
+def parse_serving(
+    views: Mapping[str, View], silent: Mapping[str, str], project: str, skipped: Collection[str]
+) -> Serving:
     """`views` and `silent` are by the name of the balancer's host. `skipped` may also have Serf names."""
     left_out = set(skipped)
     for view in views.values():
@@ -61,7 +63,7 @@ def serving_in(views: Mapping[str, View], silent: Mapping[str, str], project: st
     return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts))
 
 
-def doubt_of_hold(views: Mapping[str, View], deploy: str) -> str:
+def hold_problem(views: Mapping[str, View], deploy: str) -> str:
     """Return why a request may have reached the new version of a deploy; empty if none has."""
     for name, view in views.items():
         if {row.get("unvisited") for row in view.status["deploys"] if row["name"] == deploy} != {True}:

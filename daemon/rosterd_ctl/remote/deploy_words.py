@@ -35,7 +35,7 @@ class Words:
         self._engine = engine
         self._switched_back: set[int] = set()
 
-    def ask(self, report: Report, show: Callable[[str], None]) -> Answer:
+    def request(self, report: Report, show: Callable[[str], None]) -> Answer:
         start = [f"--state={report.state}"] if report.state else _of_request(report.request)
         exit_code, output, errors = self._engine.execute(BALANCER, [*STEP, *start, *_of_engines(report.engines)])
         if exit_code == WRONG_USAGE:
@@ -44,14 +44,14 @@ class Words:
             raise NoAnswer(errors.strip())
         if report.site in self._switched_back and not report.engines.is_interrupted:
             # That step has taken the switch back for a balancer's verdict.
-            return self.ask(replace(report, engines=replace(report.engines, is_interrupted=True)), show)
+            return self.request(replace(report, engines=replace(report.engines, is_interrupted=True)), show)
         for line in errors.splitlines():
             text = line.removeprefix("rosterd-deploy: ")
             if not text.startswith(_SUMMARIES):
                 show(text)
         return _answer_in(output, report)
 
-    def tell(self, message: Renew | Cancel) -> None:
+    def send(self, message: Renew | Cancel) -> None:
         state = message.state
         if state and isinstance(message, Cancel) and (state := _undone(state)):
             self._switched_back.add(message.site)

@@ -14,7 +14,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
-from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, cause_of
+from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_node.deploy_protocol import (
     UNKNOWN_VERSION,
@@ -64,7 +64,7 @@ class Deploys:
                 self._sites.remove(site)
             self._close_if_unused()
 
-    def ask(self, report: Callable[[], Report], show: Callable[[str], None], patience_s: float) -> Answer:
+    def request(self, report: Callable[[], Report], show: Callable[[str], None], patience_s: float) -> Answer:
         """The balancer may be restarting, so it gets new reports for a while. Raises CtlError."""
         give_up_at, name = None, self._balancer.name
         while True:
@@ -73,25 +73,25 @@ class Deploys:
             except (NoAnswer, APIError) as error:
                 give_up_at = give_up_at or time.monotonic() + patience_s
                 if time.monotonic() >= give_up_at:
-                    raise CtlError(f"the balancer on {name} does not take part: {cause_of(error)}") from None
+                    raise CtlError(f"the balancer on {name} does not take part: {describe_error(error)}") from None
             except CtlError as error:
                 raise CtlError(f"the balancer on {name} does not take part: {error}") from None
             except FAILURES:
                 raise CtlError(f"the connection to the balancer on {name} is lost") from None
             time.sleep(RETRY_S)
 
-    def tell(self, message: Renew | Cancel) -> None:
+    def send(self, message: Renew | Cancel) -> None:
         """If the message is lost, the next report has the same effect."""
         with contextlib.suppress(*FAILURES):
-            self._open().tell(message)
+            self._open().send(message)
 
     def _ask_once(self, report: Report, show: Callable[[str], None]) -> Answer:
         channel = self._open()
         try:
-            return channel.ask(report, show)
+            return channel.request(report, show)
         except NoAnswer:
             if isinstance(channel, _Connection) and channel.exit_code == UNKNOWN_VERSION:
-                return self._open().ask(report, show)
+                return self._open().request(report, show)
             self._balancer.engine.container(BALANCER)  # raises if the host itself is lost, which no wait mends
             raise
 
@@ -122,11 +122,11 @@ class _Connection:
         self.exit_code: int | None = None
         threading.Thread(target=self._deliver, daemon=True).start()
 
-    def ask(self, report: Report, show: Callable[[str], None]) -> Answer:
+    def request(self, report: Report, show: Callable[[str], None]) -> Answer:
         inbox = self._inboxes[report.site] = queue.SimpleQueue()
         if self.exit_code is not None:
             raise NoAnswer(self._cause)
-        self.tell(report)
+        self.send(report)
         try:
             while isinstance(message := inbox.get(timeout=TIMEOUT_S), Progress):
                 show(message.text)
@@ -137,7 +137,7 @@ class _Connection:
             raise NoAnswer(self._cause)
         return message
 
-    def tell(self, message: Report | Renew | Cancel) -> None:
+    def send(self, message: Report | Renew | Cancel) -> None:
         with self._sending:
             self._conversation.send(line_of(message))
 

@@ -114,8 +114,8 @@ class Engine:
         """Have Compose create containers until a service has `total`."""
         compose.create(self.environ, document, service, total)
 
-    def objection(self, document: Document) -> str:
-        return compose.objection(self.environ, document)
+    def validation_error(self, document: Document) -> str:
+        return compose.validation_error(self.environ, document)
 
     def tag(self, image: str, name: str) -> None:
         repository, tag = parse_repository_tag(name)
@@ -223,7 +223,7 @@ def files_in(archive: bytes) -> dict[str, bytes]:
         return {each.name: file.read() for each in tar if each.isfile() and (file := tar.extractfile(each))}
 
 
-def cause_of(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     if isinstance(error, CtlError):
         return str(error)
     if isinstance(error, APIError):

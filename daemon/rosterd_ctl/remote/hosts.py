@@ -20,7 +20,7 @@ from docker.errors import APIError
 from docker.types import Mount
 from docker.utils import decode_json_header
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
@@ -31,7 +31,7 @@ from rosterd_ctl.remote.running import (
     ROOT,
     SERVICE,
     Container,
-    container_in,
+    parse_container,
 )
 from rosterd_node.hosts import config
 from rosterd_node.registrar import swap
@@ -66,7 +66,7 @@ class Host:
     def _labelled(self, labels: list[str]) -> list[Container]:
         listed = self.engine.api.containers(all=True, filters={"label": labels})
         inspected = (self.engine.container(each["Id"]) for each in listed)
-        return [container_in(each) for each in inspected if each]
+        return [parse_container(each) for each in inspected if each]
 
     def create(self, document: Document, service: str, count: int) -> list[Container]:
         """Create further containers of a service, without starting them."""
@@ -214,11 +214,11 @@ def reachable(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
     if not hosts:
         raise errors[0]
     for each in errors:
-        say(f"warning: {each}")
+        print_message(f"warning: {each}")
     return hosts
 
 
-def balancer_among(hosts: Sequence[Host]) -> Host:
+def find_balancer(hosts: Sequence[Host]) -> Host:
     for host in hosts:
         container = host.engine.container(BALANCER) if host.settings else None
         if container and container["State"]["Running"]:

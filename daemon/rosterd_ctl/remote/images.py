@@ -18,7 +18,7 @@ from typing import IO, Final
 from docker.errors import APIError
 from docker.utils import parse_repository_tag
 
-from rosterd_ctl.console import say, waiting
+from rosterd_ctl.console import print_message, waiting
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
@@ -219,10 +219,10 @@ def _load(engine: Engine, archive: IO[bytes], title: str, host: str) -> str:
 
 def _with_progress(archive: IO[bytes], title: str) -> Iterator[bytes]:
     size, shown_at = archive.tell(), time.monotonic()
-    say(f"{title}: {size / 1000:,.0f} kB")
+    print_message(f"{title}: {size / 1000:,.0f} kB")
     archive.seek(0)
     while chunk := archive.read(CHUNK):
         yield chunk
         if time.monotonic() >= shown_at + PROGRESS_S:
-            say(f"{title}: {archive.tell() / size:.0%}")
+            print_message(f"{title}: {archive.tell() / size:.0%}")
             shown_at = time.monotonic()

@@ -11,13 +11,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run
 from rosterd_ctl.project.builds import BUILD_VARIABLES, BUILDS, Build, Builds, image_of
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.project.model import Document, Image
-from rosterd_ctl.project.upstreams import upstreams_in
+from rosterd_ctl.project.upstreams import parse_upstreams
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.images import date_of, fingerprint_of, is_for, labels_of, opened
 from rosterd_node.registrar.containers import exposed_ports
@@ -70,7 +70,7 @@ def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
     for build in builds:
         image = local.inspect_image(build.tag)
         if not is_for(image, build.platform):
-            say(
+            print_message(
                 f"warning: {build.service} was built for {image['Architecture']}, and may not run on {build.platform}: "
                 "install `docker buildx`, and do not set DOCKER_BUILDKIT=0"
             )
@@ -84,7 +84,7 @@ def _secrets(checkout: Checkout, config: Document, builds: Sequence[Build]) -> d
         if name is None:
             continue
         if (value := checkout.lookup(name)) is None:
-            say(f"warning: the build secret {secret} is empty: set {name}, or name its file with --env-file")
+            print_message(f"warning: the build secret {secret} is empty: set {name}, or name its file with --env-file")
         else:
             variables[name] = value
     return variables
@@ -191,4 +191,4 @@ def _upstreams(local: Engine, inspected: Document, service: Document) -> frozens
         return frozenset()
     with opened(local, inspected["Id"]) as container:
         archive = local.archive(container, "/etc/nginx")
-    return frozenset(upstreams_in(files_in(archive).values()) if archive else ())
+    return frozenset(parse_upstreams(files_in(archive).values()) if archive else ())

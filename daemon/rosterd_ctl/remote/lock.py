@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from docker.errors import APIError
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.remote.conversation import Conversation
 from rosterd_ctl.remote.hosts import AGENT, Host
-from rosterd_ctl.remote.running import folder_of, lock_of
+from rosterd_ctl.remote.running import lock_name, project_folder
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
 from rosterd_node.registrar import guard, log_keeper
 from rosterd_node.registrar.snapshots import FOLDER, RESTORING, Copy
@@ -45,7 +45,7 @@ class Lock:
         self._result: dict[str, Any] = {}
         self.keeps_ledger = False
 
-    def tell(self, **message: object) -> None:
+    def send(self, **message: object) -> None:
         """Raises CtlError if the lock is lost."""
         with self._speaking:
             self._conversation.send(f"{json.dumps(message)}\n".encode())
@@ -72,32 +72,32 @@ class Lock:
             self._swaps.pop(service, None)
             if swap and swap.old:
                 self._swaps[service] = swap
-            self.tell(swaps=[asdict(each) for each in self._swaps.values()])
+            self.send(swaps=[asdict(each) for each in self._swaps.values()])
 
     def snapshots(self, action: str, **order: object) -> list[Copy]:
         """Have the copier carry out an order, and return the snapshots that exist afterwards, the newest last."""
         if not self.keeps_ledger:
             raise Refused(f"rosterd on {self.host.name} is too old for snapshots: run `rosterctl setup`")
         with self._speaking:
-            self.tell(snapshot={"action": action, **order})
+            self.send(snapshot={"action": action, **order})
             if error := self._result["error"]:
                 raise CopyFailed(f"{self.host.name} cannot copy the data for a snapshot: {error}")
             return [Copy(**fields) for fields in self._result["copies"]]
 
     def keep_log(self, container: str) -> None:
         with contextlib.suppress(CtlError):
-            self.tell(keep_log=container)
+            self.send(keep_log=container)
 
     def show_life(self, until: threading.Event) -> None:
         with contextlib.suppress(CtlError):  # the release's next message finds it lost, or it is closed
             while not until.wait(SIGN_OF_LIFE_S):
-                self.tell()
+                self.send()
 
 
 @contextlib.contextmanager
 def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
     """Raises Refused."""
-    name, folder, run = lock_of(project), folder_of(project), secrets.token_hex(8)
+    name, folder, run = lock_name(project), project_folder(project), secrets.token_hex(8)
     _await_free(host, name, project)
     command = [f"--name={name}", f"--label={OWNER}={person}", "--restart=always"]
     command += ["--network=none", "--userns=host", "--cap-drop=ALL", "--cap-add=DAC_OVERRIDE", "--log-driver=none"]
@@ -113,7 +113,7 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
         if complaint := lock.await_answer():
             raise _refusal(host, name, run, complaint)
         if not lock.keeps_ledger:
-            say(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
+            print_message(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
         try:
             threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
             with _log_keeper(lock, project) as keep_log:
@@ -137,8 +137,8 @@ def _log_keeper(lock: Lock, project: str) -> Iterator[Callable[[str], None]]:
             keeper.receive()
 
     speaking = threading.Lock()
-    command = ["python", "-c", inspect.getsource(log_keeper), f"{folder_of(project)}/{guard.HISTORY}"]
-    with contextlib.closing(lock.host.engine.converse(lock_of(project), command)) as keeper:
+    command = ["python", "-c", inspect.getsource(log_keeper), f"{project_folder(project)}/{guard.HISTORY}"]
+    with contextlib.closing(lock.host.engine.converse(lock_name(project), command)) as keeper:
         yield keep_log
         keep_log("")  # returns when the keeper has finished
 
@@ -164,7 +164,7 @@ def _await_free(host: Host, name: str, project: str) -> None:
 
 def _is_restoring(host: Host, project: str) -> bool:
     """Newer engines read no file of the guard itself, whose socket is mounted through a link."""
-    folder = folder_of(project)
+    folder = project_folder(project)
     with host.engine.mounted(host.image, folder) as window:
         return host.engine.read(window, f"{folder}/{FOLDER}/{RESTORING}") is not None
 

@@ -23,12 +23,12 @@ DETAILS: Final = "org.rosterd.details"
 ROOT: Final = "/var/lib/rosterctl"
 
 
-def lock_of(project: str) -> str:
+def lock_name(project: str) -> str:
     """Return the name of the container that runs on each host while a project is being released."""
     return f"rosterd-lock-{project}"
 
 
-def folder_of(project: str) -> str:
+def project_folder(project: str) -> str:
     """Return the folder of a host that has a project's history, shipped files and new data folders."""
     return f"{ROOT}/projects/{project}"
 
@@ -150,7 +150,7 @@ class HostState:
         return self.running(service) or self.of(service)
 
 
-def container_in(inspected: Document) -> Container:
+def parse_container(inspected: Document) -> Container:
     state, bindings = inspected["State"], inspected["HostConfig"].get("PortBindings") or {}
     return Container(
         id=inspected["Id"],
@@ -162,9 +162,9 @@ def container_in(inspected: Document) -> Container:
         health=(state.get("Health") or {}).get("Status", ""),
         started_at=datetime.fromisoformat(state["StartedAt"]).timestamp(),
         restart_policy=inspected["HostConfig"]["RestartPolicy"],
-        healthcheck=healthcheck_in(inspected["Config"]),
+        healthcheck=parse_healthcheck(inspected["Config"]),
         image_id=inspected["Image"],
-        environment=environment_in(inspected),
+        environment=parse_environment(inspected),
         mounts=_mounts_in(inspected),
         ports=tuple(
             Port(each["HostIp"], int(each["HostPort"]), port.partition("/")[2])
@@ -175,7 +175,7 @@ def container_in(inspected: Document) -> Container:
     )
 
 
-def healthcheck_in(config: Document) -> Healthcheck:
+def parse_healthcheck(config: Document) -> Healthcheck:
     """Docker has times in nanoseconds, and 0 for its defaults."""
     check = config.get("Healthcheck") or {}
     interval_s, timeout_s = (check.get(key, 0) / 1e9 or 30.0 for key in ("Interval", "Timeout"))
@@ -189,7 +189,7 @@ def healthcheck_in(config: Document) -> Healthcheck:
     return Healthcheck(tuple(command), timeout_s, start_period_s, limit_s)
 
 
-def neighbour_in(listed: Document) -> Container:
+def parse_neighbour(listed: Document) -> Container:
     published = (each for each in listed["Ports"] or () if "PublicPort" in each)
     ports = tuple(Port(each["IP"], each["PublicPort"], each["Type"]) for each in published)
     name = min(listed["Names"] or [""], key=lambda each: each.count("/")).removeprefix("/")
@@ -198,7 +198,7 @@ def neighbour_in(listed: Document) -> Container:
     )
 
 
-def environment_in(inspected: Document) -> dict[str, str]:
+def parse_environment(inspected: Document) -> dict[str, str]:
     """Return the variables of a container or an image."""
     return dict(each.split("=", 1) for each in (inspected["Config"] or {}).get("Env") or () if "=" in each)
 

@@ -46,7 +46,7 @@ class Serving:
         servers = (server for server in self.servers if server.service == service)
         return list(dict.fromkeys(url for server in servers for url in server.urls))
 
-    def why_closed(self, service: str) -> str:
+    def closed_reason(self, service: str) -> str:
         """Return the drain or maintenance of a service that has no ready server; empty for any other service."""
         servers = [server for server in self.servers if server.service == service]
         if any(server.served_by for server in servers):

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, Final
 from urllib.parse import urlsplit
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run
 
@@ -94,7 +94,7 @@ class _Login:
             self.last_error = error = _last_line(log)
             if exit_code == _SSH_HAS_FAILED and error and self._is_alive() and not self._has_warned:
                 self._has_warned = True
-                say(
+                print_message(
                     f"warning: {self._url} refuses a further session, and a further login ({error}): "
                     "use a key in ssh-agent, or have its sshd allow forwarding or more MaxSessions"
                 )

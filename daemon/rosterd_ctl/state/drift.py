@@ -39,7 +39,9 @@ def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
-    last = max((release.number for release in history.releases if release.stands or release.outcome.is_open), default=0)
+    last = max(
+        (release.number for release in history.releases if release.is_live or release.outcome.is_open), default=0
+    )
     return any(host.down_after is not None and host.down_after >= last for host in hosts)
 
 
@@ -53,7 +55,7 @@ def _differences(hosts: Sequence[HostState], history: History, skipped: Collecti
                 yield from _of_running(name, hosts, history)
 
 
-def of_retired(container: Container, host: str) -> str:
+def describe_retired(container: Container, host: str) -> str:
     state = "still runs" if container.is_running else "is left of"
     return f"{container.name} on {host} {state} {container.origin}, and is retired: `rosterctl deploy` removes it"
 
@@ -92,4 +94,4 @@ def _of_running(service: str, hosts: Sequence[HostState], history: History) -> I
             elif container.health == "unhealthy":
                 yield f"{where} is unhealthy: see `rosterctl logs {service}`"
             if last_start and container.release != last_start.number:
-                yield f"{where} is not of release {history.standing[-1].number}: `rosterctl deploy` replaces it"
+                yield f"{where} is not of release {history.live_releases[-1].number}: `rosterctl deploy` replaces it"

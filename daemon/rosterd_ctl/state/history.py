@@ -59,7 +59,7 @@ class Release:
         return self.project.services if self.project else {}
 
     @property
-    def stands(self) -> bool:
+    def is_live(self) -> bool:
         """True if it has passed and ended, whole or in part."""
         return self.outcome is Outcome.KEPT or (self.outcome is Outcome.PARTIAL and self.project is not None)
 
@@ -94,13 +94,13 @@ class History:
         return len(self.releases) + 1
 
     @property
-    def standing(self) -> list[Release]:
-        return [release for release in self.releases if release.stands]
+    def live_releases(self) -> list[Release]:
+        return [release for release in self.releases if release.is_live]
 
     @property
     def current(self) -> Project | None:
         """What should be running."""
-        return self.standing[-1].project if self.standing else None
+        return self.live_releases[-1].project if self.live_releases else None
 
     @property
     def services(self) -> Mapping[str, Service]:
@@ -117,7 +117,7 @@ class History:
     @property
     def has_failed_undo(self) -> bool:
         last = self._last_effective
-        return last is not None and not last.stands and not last.rollback_to
+        return last is not None and not last.is_live and not last.rollback_to
 
     @property
     def _last_effective(self) -> Release | None:
@@ -127,7 +127,7 @@ class History:
         return next((release for release in changes if release.outcome in effective), None)
 
     def last_start_of(self, service: str) -> Release | None:
-        return next((release for release in reversed(self.standing) if service in release.hosts), None)
+        return next((release for release in reversed(self.live_releases) if service in release.hosts), None)
 
     def is_job(self, service: str) -> bool:
         release = self.last_start_of(service)
@@ -140,12 +140,12 @@ class History:
     def project_with(self, service: str, number: int | None = None) -> Project | None:
         """Return the definitions of a release, or if they are forgotten, the newest ones that have a service."""
         named = [release for release in self.releases if release.number == number]
-        candidates = (*named, *reversed(self.standing))
+        candidates = (*named, *reversed(self.live_releases))
         return next((release.project for release in candidates if service in release.services), None)
 
     def in_service(self, host: HostState, service: str) -> list[Container]:
         """Return the containers of a service that run, or whose work was done during their release."""
-        done = {release.number for release in self.standing if service in release.completed}
+        done = {release.number for release in self.live_releases if service in release.completed}
         return [each for each in host.of(service) if each.is_running or (each.has_completed and each.release in done)]
 
     def begun(self, release: Release, layout: Layout) -> History:
@@ -154,9 +154,9 @@ class History:
     def with_last(self, last: Release) -> History:
         """Replace the last release, and forget the definitions that nothing can return to."""
         changed = replace(self, releases=(*self.releases[:-1], last))
-        versions = [release for release in changed.standing if not release.is_restart]
+        versions = [release for release in changed.live_releases if not release.is_restart]
         kept = [release for release in versions if release.outcome is Outcome.KEPT]
-        needed = [*kept[-RESTORABLE:], *versions[-RESTORABLE:], *changed.standing[-1:], changed.unfinished]
+        needed = [*kept[-RESTORABLE:], *versions[-RESTORABLE:], *changed.live_releases[-1:], changed.unfinished]
         # Only its definitions say that a partial release has passed, which matters while its containers run.
         needed += (release for release in map(changed.last_start_of, changed.services) if release not in kept)
         releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)
@@ -164,7 +164,7 @@ class History:
 
     def rollback_target(self, number: int | None) -> tuple[Release, Project]:
         """Return a release by its number, or else the one to which a rollback leads. Raises Refused."""
-        restorable = {release.number: (release, release.project) for release in self.standing if release.project}
+        restorable = {release.number: (release, release.project) for release in self.live_releases if release.project}
         if number is None:
             number = self._previous()
         if number not in restorable:
@@ -178,7 +178,7 @@ class History:
         if last and last.rollback_to and last.outcome is Outcome.PARTIAL:
             return self.target_of(last.number, last.rollback_to)
         running = self.current.version if self.current else None
-        for release in reversed(self.standing):
+        for release in reversed(self.live_releases):
             if release.project and release.project.version != running:
                 return release.number
         raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")

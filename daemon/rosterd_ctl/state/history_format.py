@@ -196,7 +196,7 @@ def text_of(history: History) -> str:
     return _FORMAT.dump_json(stored, indent=1).decode()
 
 
-def history_in(content: bytes, where: str) -> History:
+def parse_history(content: bytes, where: str) -> History:
     """Raises Refused."""
     stored = parsed(_FORMAT, VERSION, content, where)
     return History(stored.serial, stored.layout.read(), tuple(release.read() for release in stored.releases))

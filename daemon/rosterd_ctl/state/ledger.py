@@ -126,7 +126,9 @@ def merged(copies: Sequence[Ledger], history: History) -> Ledger:
     ledger = max(copies, key=lambda copy: (copy.last_release, copy.serial))
     for copy in copies:
         ledger = replace(ledger.with_retired(copy.retired), urls=copy.urls | ledger.urls)
-    outdated = {name for release in history.standing if release.number > ledger.last_release for name in release.hosts}
+    outdated = {
+        name for release in history.live_releases if release.number > ledger.last_release for name in release.hosts
+    }
     data = _data_in(history)
     for host, recorded in ledger.data.items():
         data.setdefault(host, {}).update({name: recorded[name] for name in recorded.keys() - outdated})
@@ -157,6 +159,6 @@ def text_of(ledger: Ledger) -> str:
     return _FORMAT.dump_json(ledger, indent=1).decode()
 
 
-def ledger_in(content: bytes, where: str) -> Ledger:
+def parse_ledger(content: bytes, where: str) -> Ledger:
     """Raises Refused."""
     return parsed(_FORMAT, VERSION, content, where)

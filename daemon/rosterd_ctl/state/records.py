@@ -13,7 +13,7 @@ from rosterd_ctl.state.history import History, Layout, Release
 from rosterd_ctl.state.ledger import Ledger, Replica
 
 
-class Journal:
+class Records:
     """A change to `ledger` is stored with the next write."""
 
     def __init__(self, history: History, known: Ledger, locks: Sequence[Lock]) -> None:
@@ -24,7 +24,7 @@ class Journal:
         return self.history.releases[-1]
 
     def require_locks(self) -> None:
-        in_parallel(Lock.tell, self.locks)
+        in_parallel(Lock.send, self.locks)
 
     def begin(self, release: Release, layout: Layout) -> None:
         """Raises CtlError unless every host has stored it."""
@@ -50,7 +50,7 @@ class Journal:
     def _write(self) -> list[CtlError]:
         def write(lock: Lock) -> CtlError | None:
             try:
-                lock.tell(**texts)
+                lock.send(**texts)
             except CtlError as error:
                 return error
             return None

@@ -15,10 +15,18 @@ from rosterd_ctl.project.sources import SEEDED_AT
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import date_of, fingerprint_of
-from rosterd_ctl.remote.running import PROJECT, ROOT, Container, HostState, environment_in, folder_of, neighbour_in
+from rosterd_ctl.remote.running import (
+    PROJECT,
+    ROOT,
+    Container,
+    HostState,
+    parse_environment,
+    parse_neighbour,
+    project_folder,
+)
 from rosterd_ctl.state.history import History, newest
-from rosterd_ctl.state.history_format import history_in
-from rosterd_ctl.state.ledger import Ledger, ledger_in, merged
+from rosterd_ctl.state.history_format import parse_history
+from rosterd_ctl.state.ledger import Ledger, merged, parse_ledger
 from rosterd_node.registrar.guard import HISTORY, LEDGER
 
 Reach = Callable[[Sequence[str]], list[Host]]
@@ -39,7 +47,7 @@ def survey(hosts: Sequence[Host], project: str) -> Survey:
     return Survey(in_parallel(lambda host: _with_ledger(host, found[host][0], ledger), hosts), history, ledger)
 
 
-def state_of(host: Host, project: str, ledger: Ledger) -> HostState:
+def read_host_state(host: Host, project: str, ledger: Ledger) -> HostState:
     """Read a host again, while this run has the lock and with it the newest ledger."""
     state, _, _ = _read(host, project)
     return _with_ledger(host, state, ledger)
@@ -61,17 +69,17 @@ def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
 
 
 def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
-    engine, folder = host.engine, folder_of(project)
+    engine, folder = host.engine, project_folder(project)
     containers = host.containers(project)
     with engine.mounted(host.image, ROOT) as window:
-        history, ledger = records_in(host, window, project)
+        history, ledger = read_records(host, window, project)
         paths = {mount.source for container in containers for mount in container.mounts.values()}
         paths.update(history.layout.paths.get(host.name, {}).values())
         seeded = [path for path in paths if path.startswith(f"{folder}/{Storage.SEEDED}/")]
         untouched = frozenset(path for path in seeded if host.changed_at(window, path) in (SEEDED_AT, None))
     image_ids = {container.image_id for container in containers}
     images = {image_id: image for image_id in image_ids if (image := engine.image(image_id))}
-    everything = map(neighbour_in, engine.api.containers(all=True))
+    everything = map(parse_neighbour, engine.api.containers(all=True))
     state = HostState(
         name=host.name,
         url=host.url,
@@ -80,7 +88,7 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
         containers=tuple(containers),
         neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
         fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
-        image_environments={image_id: environment_in(image) for image_id, image in images.items()},
+        image_environments={image_id: parse_environment(image) for image_id, image in images.items()},
         image_dates=_image_dates(host, project, history, images.values()),
         volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
         networks={network["Name"]: network for network in engine.api.networks()},
@@ -90,12 +98,12 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
     return state, history, ledger
 
 
-def records_in(host: Host, window: str, project: str) -> tuple[History, Ledger]:
-    folder, history, ledger = folder_of(project), History(), Ledger()
+def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger]:
+    folder, history, ledger = project_folder(project), History(), Ledger()
     if (content := host.engine.read(window, f"{folder}/{HISTORY}")) is not None:
-        history = history_in(content, f"{folder}/{HISTORY} on {host.name}")
+        history = parse_history(content, f"{folder}/{HISTORY} on {host.name}")
     if (content := host.engine.read(window, f"{folder}/{LEDGER}")) is not None:
-        ledger = ledger_in(content, f"{folder}/{LEDGER} on {host.name}")
+        ledger = parse_ledger(content, f"{folder}/{LEDGER} on {host.name}")
     return history, ledger
 
 
@@ -104,7 +112,7 @@ def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Do
     dates = {fingerprint_of(image): date_of(image) for image in in_use}
     for name, service in history.services.items():
         is_unused = host.name in history.hosts_of(name) and service.image.fingerprint not in dates
-        if is_unused and (image := host.engine.image(service.image.tag_in(project))):
+        if is_unused and (image := host.engine.image(service.image.release_tag(project))):
             dates[service.image.fingerprint] = date_of(image)
     return dates
 

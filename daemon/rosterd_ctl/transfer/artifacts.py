@@ -26,7 +26,7 @@ SENT_IMAGES: Final = "rosterd.invalid/sent"
 _REMEDY: Final = "check out that release's commit, and deploy it"
 
 
-class Supplies:
+class Artifacts:
     """`local` returns this machine's engine. `built` has its images by fingerprint, and `archives` files by digest."""
 
     def __init__(self, project: str, hosts: Sequence[Host], local: Callable[[], Engine]) -> None:
@@ -34,37 +34,41 @@ class Supplies:
         self.built: Mapping[str, str] = {}
         self.archives: dict[str, bytes] = {}
 
-    def require(self, wanted: Definitions, services: Sequence[Service]) -> None:
+    def require(self, definitions: Definitions, services: Sequence[Service]) -> None:
         """Raises Refused if anything that these services need is lost, or if their containers cannot be created."""
         for service in services:
             self._find_image(service.image)
-            for _, mount in self._files_of(wanted, service):
+            for _, mount in self._files_of(definitions, service):
                 self._find_files(mount)
-        require_creatable(wanted, services, self.hosts)
+        require_creatable(definitions, services, self.hosts)
 
     def user_of(self, service: Service) -> tuple[int, int]:
         return images.ids_of_user(*self._find_image(service.image), service.definition.get("user", ""))
 
-    def send(self, wanted: Definitions, services: Sequence[Service]) -> None:
-        self.send_images(wanted, services)
-        self.send_files(wanted, services)
+    def send(self, definitions: Definitions, services: Sequence[Service]) -> None:
+        self.send_images(definitions, services)
+        self.send_files(definitions, services)
 
-    def send_images(self, wanted: Definitions, services: Sequence[Service]) -> None:
+    def send_images(self, definitions: Definitions, services: Sequence[Service]) -> None:
         hosts = {host.name: host for host in self.hosts}
         for fingerprint, image in {service.image.fingerprint: service.image for service in services}.items():
             users = [service.name for service in services if service.image.fingerprint == fingerprint]
-            engines = {host.name: hosts[host.name].engine for name in users for host in wanted.placement.hosts[name]}
+            engines = {
+                host.name: hosts[host.name].engine for name in users for host in definitions.placement.hosts[name]
+            }
             source, reference = self._find_image(image)
             is_host = any(source is host.engine for host in self.hosts)
             source.tag(reference, f"{RELEASE_IMAGES if is_host else SENT_IMAGES}:{self._project}.{fingerprint}")
-            images.send(source, reference, engines, image.tag_in(self._project), f"the image of {', '.join(users)}")
+            images.send(
+                source, reference, engines, image.release_tag(self._project), f"the image of {', '.join(users)}"
+            )
 
-    def send_files(self, wanted: Definitions, services: Sequence[Service]) -> None:
+    def send_files(self, definitions: Definitions, services: Sequence[Service]) -> None:
         hosts = {host.name: host for host in self.hosts}
         for service in services:
-            for state, mount in self._files_of(wanted, service):
+            for state, mount in self._files_of(definitions, service):
                 ship(hosts[state.name], self._project, service, mount, self._find_files(mount))
-        prepare_folders(wanted, services, self.hosts)
+        prepare_folders(definitions, services, self.hosts)
 
     def prune(self, history: History, locks: Sequence[Lock]) -> None:
         """Remove the images and files to which no rollback can return."""
@@ -72,7 +76,7 @@ class Supplies:
         fingerprints = {service.image.fingerprint for service in services}
         for lock in locks:
             self._untag_others(lock.host.engine, RELEASE_IMAGES, fingerprints)
-            lock.tell(shipped=sorted({mount.digest for service in services for mount in service.mounts}))
+            lock.send(shipped=sorted({mount.digest for service in services for mount in service.mounts}))
         if self.built:
             self._untag_others(self.local(), SENT_IMAGES, fingerprints)
 
@@ -80,17 +84,17 @@ class Supplies:
         for fingerprint in tagged_on(engine, self._project, repository).difference(needed):
             engine.untag(f"{repository}:{self._project}.{fingerprint}")
 
-    def _files_of(self, wanted: Definitions, service: Service) -> Iterator[tuple[HostState, Mount]]:
+    def _files_of(self, definitions: Definitions, service: Service) -> Iterator[tuple[HostState, Mount]]:
         """Yield each source that travels, with its host."""
-        for host in wanted.placement.hosts[service.name]:
-            for mount, placed in zip(service.mounts, wanted.mounts(service, host), strict=True):
+        for host in definitions.placement.hosts[service.name]:
+            for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
                 if placed.source == shipped_path(self._project, mount):
                     yield host, mount
 
     def _find_image(self, image: Image) -> tuple[Engine, str]:
         if image.fingerprint in self.built:
             return self.local(), self.built[image.fingerprint]
-        tag = image.tag_in(self._project)
+        tag = image.release_tag(self._project)
         for host in self.hosts:
             with contextlib.suppress(*FAILURES):  # another host may have it
                 if reference := images.find(host.engine, image.fingerprint, tag):

@@ -9,18 +9,18 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project.model import Service, Storage
 from rosterd_ctl.remote import images
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import folder_of
+from rosterd_ctl.remote.running import project_folder
 
 
-def prepare_folders(wanted: Definitions, services: Sequence[Service], hosts: Sequence[Host]) -> None:
+def prepare_folders(definitions: Definitions, services: Sequence[Service], hosts: Sequence[Host]) -> None:
     """The hosts must have the images already."""
     for host in hosts:
         writers: dict[str, list[tuple[int, int]]] = defaultdict(list)
         for service in services:
-            for device in _new_devices(wanted, service, host):
+            for device in _new_devices(definitions, service, host):
                 host.give_folder(device, (0, 0), 0o755)
-            if paths := _written_folders(wanted, service, host):
-                image = service.image.tag_in(wanted.project.name)
+            if paths := _written_folders(definitions, service, host):
+                image = service.image.release_tag(definitions.project.name)
                 uid, gid = images.ids_of_user(host.engine, image, service.definition.get("user", ""))
                 for path in paths if uid else ():
                     writers[path].append((uid, gid))
@@ -30,19 +30,21 @@ def prepare_folders(wanted: Definitions, services: Sequence[Service], hosts: Seq
             host.give_folder(path, users[0], mode)
 
 
-def _new_devices(wanted: Definitions, service: Service, host: Host) -> list[str]:
+def _new_devices(definitions: Definitions, service: Service, host: Host) -> list[str]:
     """Docker does not create the folder behind a volume."""
-    states = [state for state in wanted.placement.hosts[service.name] if state.name == host.name]
-    return [device for state in states for mount in service.mounts if (device := wanted.new_device(mount, state))]
+    states = [state for state in definitions.placement.hosts[service.name] if state.name == host.name]
+    return [device for state in states for mount in service.mounts if (device := definitions.new_device(mount, state))]
 
 
-def _written_folders(wanted: Definitions, service: Service, host: Host) -> list[str]:
+def _written_folders(definitions: Definitions, service: Service, host: Host) -> list[str]:
     """Leave out a folder that plain Compose has made, and one that is lost."""
-    own = f"{folder_of(wanted.project.name)}/{Storage.DATA}/"
+    own = f"{project_folder(definitions.project.name)}/{Storage.DATA}/"
     paths: list[str] = []
-    for state in wanted.placement.hosts[service.name]:
+    for state in definitions.placement.hosts[service.name]:
         if state.name == host.name:
-            written = (mount.source for mount in wanted.mounts(service, state) if mount.holds_data)
+            written = (mount.source for mount in definitions.mounts(service, state) if mount.holds_data)
             paths += (path for path in written if path.startswith(own) and path not in state.missing)
-            paths += filter(None, (wanted.new_device(mount, state) for mount in service.mounts if mount.holds_data))
+            paths += filter(
+                None, (definitions.new_device(mount, state) for mount in service.mounts if mount.holds_data)
+            )
     return paths

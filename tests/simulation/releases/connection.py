@@ -146,7 +146,7 @@ class FakeEngine(Engine):
     def create(self, document, service, total):
         self.api.compose_create(document, service, total)
 
-    def objection(self, _document):
+    def validation_error(self, _document):
         return ""
 
     def save(self, image, file):

@@ -12,15 +12,15 @@ from rosterd_ctl.commands.releaser import Options, Releaser
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.checkout import Targets
-from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import COMPLETED, Image
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.remote.engine import FAILURES, cause_of
+from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.images import fingerprint_of
-from rosterd_ctl.remote.running import folder_of
+from rosterd_ctl.remote.running import project_folder
 from rosterd_ctl.state.history import History, newest
-from rosterd_ctl.state.history_format import history_in
+from rosterd_ctl.state.history_format import parse_history
 from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.guard import HISTORY
 from tests.simulation.releases.balancer import Balancer
@@ -129,8 +129,8 @@ class World:
             with releaser.reading_ahead():
                 in_build()
             project, archives = self._read_checkout()
-            releaser.supplies.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
-            releaser.supplies.archives.update(archives)
+            releaser.artifacts.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
+            releaser.artifacts.archives.update(archives)
             releaser.open()
             releaser.release(Request(project, self.hosts, named), "commit")
 
@@ -176,8 +176,8 @@ class World:
         return {member.container.version for member in self.balancer.serving(f"{PROJECT}/{service}")}
 
     def history(self):
-        files = [machine.docker.path_of(f"{folder_of(PROJECT)}/{HISTORY}") for machine in self.reachable]
-        return newest([History(), *(history_in(file.read_bytes(), "") for file in files if file.exists())])
+        files = [machine.docker.path_of(f"{project_folder(PROJECT)}/{HISTORY}") for machine in self.reachable]
+        return newest([History(), *(parse_history(file.read_bytes(), "") for file in files if file.exists())])
 
     # --- one command -----------------------------------------------------------------------------------------------
 
@@ -192,7 +192,7 @@ class World:
                 if mount["type"] == "bind":
                     mount["source"] = str(self._folder / mount["source"])
         sources = Sources(config, written, str)
-        return project_of(config, images, sources.mounts), sources.archives
+        return build_project(config, images, sources.mounts), sources.archives
 
     def _run(self, action, options, accidents):
         def on_call(call):
@@ -214,7 +214,7 @@ class World:
                 action(Releaser(Targets(PROJECT, self.hosts), "ann", options, reach, lambda: local))
                 exit_code = 0
             except (KeyboardInterrupt, *FAILURES) as error:
-                command.write(f"{cause_of(error)}\n")
+                command.write(f"{describe_error(error)}\n")
                 exit_code = getattr(error, "exit_code", 1)
             if not command.is_dead:
                 command.exit_code, command.is_dead = exit_code, True

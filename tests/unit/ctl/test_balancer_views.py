@@ -3,10 +3,10 @@
 import pytest
 
 from rosterd.members.hosts import HostList, with_containers
-from rosterd_ctl.apply.desired import Version, Wanted
-from rosterd_ctl.apply.verify import Look
+from rosterd_ctl.apply.desired import DesiredService, Version
+from rosterd_ctl.apply.verify import Observation
 from rosterd_ctl.project.model import Kind
-from rosterd_ctl.remote.balancer_views import View, doubt_of_hold, serving_in
+from rosterd_ctl.remote.balancer_views import View, hold_problem, parse_serving
 from rosterd_ctl.remote.running import SERVICE, Container, HostState
 from testbed.members import record
 from tests.support.answers import members_answer, status_answer
@@ -64,12 +64,12 @@ CASES = {
 @pytest.mark.parametrize(("service", "urls"), [({}, ["http://*/"]), ({"routing": {"bind": ":80"}}, [])])
 def test_addresses_come_from_the_balancers_that_tell_them(service, urls):
     views = dict.fromkeys(("web1", "web2"), view(service=service))
-    assert serving_in(views, {}, "shop", ()).urls_of("app") == urls
+    assert parse_serving(views, {}, "shop", ()).urls_of("app") == urls
 
 
 @pytest.mark.parametrize(("seen", "expected"), CASES.values(), ids=CASES)
 def test_state_of_a_container(seen, expected):
-    (server,) = serving_in({"web1": seen}, {}, "shop", ()).servers
+    (server,) = parse_serving({"web1": seen}, {}, "shop", ()).servers
     facts = {
         "served": server.served_by,
         "closed": server.is_closed,
@@ -85,22 +85,22 @@ def test_state_of_a_container(seen, expected):
     ("case", "is_closed"), [("maintenance", True), ("drained", True), ("healthy", False), ("unhealthy", False)]
 )
 def test_only_a_closed_site_has_a_reason_for_it(case, is_closed):
-    assert bool(serving_in({"web1": CASES[case][0]}, {}, "shop", ()).why_closed("app")) is is_closed
+    assert bool(parse_serving({"web1": CASES[case][0]}, {}, "shop", ()).closed_reason("app")) is is_closed
 
 
 def test_ended_containers_and_other_projects_are_left_out():
-    assert not serving_in({"web1": view(RUNNING.after({}))}, {}, "shop", ()).servers
-    assert not serving_in({"web1": view()}, {}, "sho", ()).servers
+    assert not parse_serving({"web1": view(RUNNING.after({}))}, {}, "shop", ()).servers
+    assert not parse_serving({"web1": view()}, {}, "sho", ()).servers
 
 
 def test_each_balancer_counts_unless_it_is_skipped():
     views = {"web1": view(), "web2": view(row={"up": False})}
-    found = serving_in(views, {"web3": "down"}, "shop", ())
+    found = parse_serving(views, {"web3": "down"}, "shop", ())
     assert (found.balancers, found.silent, found.alive_hosts) == ({"web1", "web2"}, {"web3": "down"}, {"web1"})
     assert found.server(ID).served_by == {"web1"}
     assert found.server(ID).problem
 
-    found = serving_in(views, {"web3": "down"}, "shop", ("web2-f00", "web3"))
+    found = parse_serving(views, {"web3": "down"}, "shop", ("web2-f00", "web3"))
     assert (found.balancers, found.silent, found.server(ID).problem) == ({"web1"}, {}, "")
 
 
@@ -109,17 +109,20 @@ def test_each_balancer_counts_unless_it_is_skipped():
     [("healthy", "no service", False), ("no service", "no service", True), ("healthy", "not in HAProxy", True)],
 )
 def test_a_site_needs_each_balancer_that_has_a_service_for_it(first, second, is_down):
-    found = serving_in({"web1": CASES[first][0], "web2": CASES[second][0]}, {}, "shop", ())
+    found = parse_serving({"web1": CASES[first][0], "web2": CASES[second][0]}, {}, "shop", ())
     host = HostState("web1", "", "", containers=(Container(ID, "app", {SERVICE: "app"}),))
-    assert bool(Look([host], found).faults([Wanted("app", Kind.SITE, 1, Version.ANY, {"web1": 1})])) is is_down
+    assert (
+        bool(Observation([host], found).faults([DesiredService("app", Kind.SITE, 1, Version.ANY, {"web1": 1})]))
+        is is_down
+    )
 
 
 def test_every_balancer_has_to_vouch_for_a_hold():
     held = view(deploys=[{"name": "shop/app", "unvisited": True}])
-    assert not doubt_of_hold({"web1": held, "web2": held}, "shop/app")
-    assert "web2" in doubt_of_hold({"web1": held}, "shop/app")
+    assert not hold_problem({"web1": held, "web2": held}, "shop/app")
+    assert "web2" in hold_problem({"web1": held}, "shop/app")
     for deploys in ([], [{"name": "shop/app"}], [{"name": "shop/app", "unvisited": False}]):
-        assert "web2" in doubt_of_hold({"web1": held, "web2": view(deploys=deploys)}, "shop/app")
+        assert "web2" in hold_problem({"web1": held, "web2": view(deploys=deploys)}, "shop/app")
 
 
 @pytest.mark.parametrize(("runs", "failed"), [(["failed"], {"web2"}), (["failed", "alive"], set()), (["left"], set())])

@@ -9,7 +9,7 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
 from rosterd_ctl.cli import app
-from rosterd_ctl.commands.down.plan import as_down, waves
+from rosterd_ctl.commands.down.plan import ledger_after_down, waves
 from rosterd_ctl.commands.down.presence import Presence
 from rosterd_ctl.commands.down.resources import Inventory, data_of, networks_of
 from rosterd_ctl.errors import Refused
@@ -17,7 +17,7 @@ from rosterd_ctl.planning.one_off import one_off
 from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.project.model import Mount, Project, Storage
 from rosterd_ctl.remote.balancer_views import View
-from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, folder_of, lock_of
+from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, lock_name, project_folder
 from rosterd_ctl.state.drift import drift
 from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.state.ledger import Data, Ledger, merged
@@ -25,7 +25,7 @@ from rosterd_node.hosts import listing
 from tests.unit.ctl.world import World, volume
 
 ANONYMOUS = "a" * 64
-FOLDER = folder_of("shop")
+FOLDER = project_folder("shop")
 HOST = HostState("web1", "", "")
 
 
@@ -53,7 +53,7 @@ def container(name, source):
 
 
 def doomed(belongings):
-    return [belonging.name for belonging in belongings if not belonging.why_kept]
+    return [belonging.name for belonging in belongings if not belonging.keep_reason]
 
 
 def deleted(volumes, history=None, ledger=None, neighbours=(), **found):
@@ -75,7 +75,7 @@ def test_a_deploy_finds_an_anonymous_volume_that_no_ledger_knew(world, status):
     world.deploy()
     world.remove("web1", "db")
     world.run("web1", "db", Mount(Storage.VOLUME, ANONYMOUS, "/pg", True), status=status)
-    stored = as_down(merged([Ledger()], world.history), inventories(world), world.history)
+    stored = ledger_after_down(merged([Ledger()], world.history), inventories(world), world.history)
     recorded = merged([stored], world.history).data["web1"]["db"]
     world.change("web1", containers=(), data={"db": recorded.sources})
     world.urls.reverse()
@@ -125,7 +125,7 @@ def test_only_volumes_that_the_project_has_created_are_deleted():
 def test_the_anonymous_volume_of_a_removed_container_is_remembered():
     volumes = docker_volume(ANONYMOUS, None)
     inventory = Inventory(replace(HOST, volumes=volumes), [container("run", ANONYMOUS)])
-    assert deleted(volumes, ledger=as_down(Ledger(), [inventory], released())) == [ANONYMOUS]
+    assert deleted(volumes, ledger=ledger_after_down(Ledger(), [inventory], released())) == [ANONYMOUS]
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ def test_the_anonymous_volume_of_a_removed_container_is_remembered():
         (container("backup", FOLDER), ["db"]),
         (container("monitor", "/"), ["db", f"{FOLDER}/data"]),
         (container("preview", f"{FOLDER}-pr7/data"), ["db", f"{FOLDER}/data"]),
-        (container(lock_of("shop"), FOLDER), ["db", f"{FOLDER}/data"]),
+        (container(lock_name("shop"), FOLDER), ["db", f"{FOLDER}/data"]),
     ],
 )
 def test_what_another_container_mounts_stays(neighbour, gone):

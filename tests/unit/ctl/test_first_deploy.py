@@ -21,7 +21,7 @@ def is_noted(world, *words):
 
 
 def names_on_second_host(world):
-    return world.plan().wanted.document(world.hosts["web2"], 1)["services"]["web"]["extra_hosts"]
+    return world.plan().definitions.document(world.hosts["web2"], 1)["services"]["web"]["extra_hosts"]
 
 
 @pytest.mark.parametrize(

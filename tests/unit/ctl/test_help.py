@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from rosterd.cli import app as daemon_app
 from rosterd_ctl.cli import app
-from rosterd_ctl.cli.passthrough import OF_BALANCER, OF_HOST
+from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
 
 
 def help_of(words, flag="--help"):
@@ -20,7 +20,7 @@ def help_of(words, flag="--help"):
     return set(re.findall(r"--[a-z-]+", result.stdout))
 
 
-@pytest.mark.parametrize("name", OF_BALANCER)
+@pytest.mark.parametrize("name", BALANCER_COMMANDS)
 def test_help_has_the_options_of_the_real_command(name):
     top = daemon_app.commands[name]
     below = {f"{name} {word}": command for word, command in getattr(top, "commands", {}).items()}
@@ -31,7 +31,7 @@ def test_help_has_the_options_of_the_real_command(name):
 
 @pytest.mark.parametrize("flag", ["-h", "--help"])
 def test_command_for_a_host_lists_only_its_own_options(flag):
-    assert {name for name in OF_HOST if "--name" in help_of(name, flag)} == {"init", "join"}
+    assert {name for name in HOST_COMMANDS if "--name" in help_of(name, flag)} == {"init", "join"}
 
 
 @pytest.mark.parametrize(

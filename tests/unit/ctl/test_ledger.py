@@ -8,7 +8,7 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.state.history import History, Outcome, Release, newest
-from rosterd_ctl.state.ledger import ledger_in, text_of
+from rosterd_ctl.state.ledger import parse_ledger, text_of
 
 SAMPLE = Path(__file__).with_name("ledger-0.6.0.json").read_bytes()
 
@@ -21,13 +21,13 @@ def leaves(value, path=()):
 
 
 def test_every_field_of_a_stored_ledger_is_read_and_written_again():
-    written = text_of(ledger_in(SAMPLE, "web1"))
+    written = text_of(parse_ledger(SAMPLE, "web1"))
     assert leaves(json.loads(SAMPLE)) <= leaves(json.loads(written))
 
 
 def test_a_ledger_of_a_later_format_is_refused():
     with pytest.raises(Refused, match="web1"):
-        ledger_in(json.dumps(json.loads(SAMPLE) | {"version": 2}).encode(), "web1")
+        parse_ledger(json.dumps(json.loads(SAMPLE) | {"version": 2}).encode(), "web1")
 
 
 def test_a_host_that_returns_does_not_open_an_undone_release_again():

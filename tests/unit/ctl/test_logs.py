@@ -12,13 +12,13 @@ from docker.errors import APIError
 
 from rosterd_ctl.cli.logs import logs
 from rosterd_ctl.commands.logs.choice import Choice
-from rosterd_ctl.commands.logs.lines import lines_in
+from rosterd_ctl.commands.logs.lines import parse_lines
 from rosterd_ctl.commands.logs.show import find_logs
-from rosterd_ctl.commands.logs.times import stamp_in, stamp_of
+from rosterd_ctl.commands.logs.times import format_timestamp, parse_timestamp
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import folder_of
+from rosterd_ctl.remote.running import project_folder
 from rosterd_node.registrar import log_keeper
 from rosterd_node.registrar.log_keeper import KeptLog, end_of, worth_keeping
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link
@@ -26,7 +26,7 @@ from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World
 
 NOW = datetime(2026, 1, 2, 12, tzinfo=UTC)
-EVER = stamp_in("0", NOW)
+EVER = parse_timestamp("0", NOW)
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def found(world, *services, **choice):
 
 
 def folder(world):
-    return world.web1.docker.path_of(f"{folder_of(PROJECT)}/logs")
+    return world.web1.docker.path_of(f"{project_folder(PROJECT)}/logs")
 
 
 def test_a_release_has_the_logs_of_all_that_ran_it(world, capsys):
@@ -72,7 +72,7 @@ def test_a_release_has_the_logs_of_all_that_ran_it(world, capsys):
 
 
 def test_times_choose_among_the_kept_lines(world):
-    between = stamp_of(datetime.fromtimestamp(world.scheduler.now, UTC))
+    between = format_timestamp(datetime.fromtimestamp(world.scheduler.now, UTC))
     release(world)
     del world.services["worker"]
     release(world)
@@ -140,13 +140,13 @@ def test_logs_go_with_their_release_or_for_lack_of_room():
 
 
 def test_a_line_cannot_control_the_terminal():
-    (line,) = lines_in([f"{EVER} \x1b[31mred\x07\n"], "web")
+    (line,) = parse_lines([f"{EVER} \x1b[31mred\x07\n"], "web")
     assert (line.shown(timestamps=False), line.shown(timestamps=True)) == ("web | red?", f"web | {EVER} red?")
 
 
 @pytest.mark.parametrize("text", ["90m", "1h30m", "1.5h", "5400000ms", "1767349800", "2026-01-02T11:30+01:00"])
 def test_times_are_read_as_compose_does(text):
-    assert stamp_in(text, NOW) == "2026-01-02T10:30:00.000000000Z"
+    assert parse_timestamp(text, NOW) == "2026-01-02T10:30:00.000000000Z"
 
 
 @pytest.mark.parametrize(

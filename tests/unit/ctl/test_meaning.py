@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from rosterd_ctl.planning.carry_over import as_private_as_released, has_been_open
+from rosterd_ctl.planning.carry_over import has_been_open, keep_private_modes
 from rosterd_ctl.planning.local_paths import fixed_places
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
@@ -30,7 +30,7 @@ def alter(world, service, **fields):
 
 
 def next_worker(world):
-    return world.plan().wanted.document(world.hosts["web1"], 2)["services"]["worker"]
+    return world.plan().definitions.document(world.hosts["web1"], 2)["services"]["worker"]
 
 
 @pytest.mark.parametrize(
@@ -175,9 +175,7 @@ def test_key_stays_private_when_a_colleagues_clone_has_it_open(world):
     (world.folder / "key").write_text("private")
     for mode in (0o600, 0o644):
         (world.folder / "key").chmod(mode)
-        project = with_owners(
-            as_private_as_released(world.project(), world.history), lambda _: (8, 8), lambda *_: False
-        )
+        project = with_owners(keep_private_modes(world.project(), world.history), lambda _: (8, 8), lambda *_: False)
         worker = project.services["worker"]
         assert ownership_of(worker, *worker.mounts).modes == {"content": 0o600}
         world.deploy(project=project)

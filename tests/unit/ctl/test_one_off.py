@@ -6,7 +6,7 @@ import pytest
 
 from rosterd_ctl.commands.ps import Entry
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning.one_off import enterable, fittest, one_off
+from rosterd_ctl.planning.one_off import best_container, enterable, one_off
 from rosterd_ctl.remote.running import RELEASE
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_ctl.state.history import Outcome
@@ -32,7 +32,7 @@ def test_exec_prefers_a_served_container_of_the_kept_release(world):
     world.run("web1", "web", labels={RELEASE: "2"})
     on_trial = world.hosts["web1"].containers[-1]
     serving = Serving(tuple(Server(each.id, "", "web", frozenset({"web1"})) for each in (served, on_trial)))
-    assert fittest(candidates(world, "web"), world.history, serving)[1] == served
+    assert best_container(candidates(world, "web"), world.history, serving)[1] == served
     assert {host.name for host, _ in candidates(world, "web", "web1")} == {"web1"}
 
 

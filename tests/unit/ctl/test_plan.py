@@ -10,7 +10,7 @@ from rosterd_ctl.project.model import Image, Mount, Port, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container
 from rosterd_ctl.state.drift import drift
 from rosterd_ctl.state.history import RESTORABLE, Outcome
-from rosterd_ctl.state.history_format import history_in
+from rosterd_ctl.state.history_format import parse_history
 from tests.unit.ctl.world import World, bind, port, volume
 
 RELEASE = ["migrate web1", "web web1 web2", "worker web1"]
@@ -152,7 +152,7 @@ def test_changed_secret_is_asked_about(world):
 )
 def test_site_that_must_run_once_is_stopped_first(world, keys, stops_first):
     world.services["web"] |= keys
-    assert bool(world.project().services["web"].why_stopped_first) == stops_first
+    assert bool(world.project().services["web"].stop_first_reason) == stops_first
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_second_host_reaches_the_database_once_its_port_is_applied(running):
     with pytest.raises(Refused, match="deploy db"):
         running.plan()
     running.deploy("db")
-    services = running.plan().wanted.document(running.hosts["web2"], 3)["services"]
+    services = running.plan().definitions.document(running.hosts["web2"], 3)["services"]
     assert (list(services), services["web"]["extra_hosts"]) == (["web"], ["db:10.8.0.1"])
 
 
@@ -194,7 +194,7 @@ def test_rollback_leads_to_a_database_that_plain_compose_has_started(world):
     world.rebuild()
     world.deploy()
     plan = world.plan(project=world.history.rollback_target(None)[1], is_rollback=True, runs_migrations=False)
-    assert plan.wanted.document(world.hosts["web2"], 3)["services"]["web"]["extra_hosts"] == ["db:10.8.0.1"]
+    assert plan.definitions.document(world.hosts["web2"], 3)["services"]["web"]["extra_hosts"] == ["db:10.8.0.1"]
 
 
 # --- data --------------------------------------------------------------------------------------------------------
@@ -337,7 +337,7 @@ def test_only_the_last_kept_releases_keep_their_secrets(running):
 @pytest.mark.parametrize("content", [b'{"version": 2}', b'{"version": 1, "releases": "s3cret"}', b"s3cret"])
 def test_newer_or_damaged_history_is_refused_without_its_content(content):
     with pytest.raises(Refused) as refusal:
-        history_in(content, "history.json")
+        parse_history(content, "history.json")
     assert "s3cret" not in str(refusal.value)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.remote.probes import Probes
-from rosterd_ctl.remote.running import Container, healthcheck_in
+from rosterd_ctl.remote.running import Container, parse_healthcheck
 from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
 
@@ -17,7 +17,7 @@ SECOND = 10**9
 
 
 def starting(**check):
-    healthcheck = healthcheck_in({"Healthcheck": {"Test": ["CMD-SHELL", "probe"], **check}})
+    healthcheck = parse_healthcheck({"Healthcheck": {"Test": ["CMD-SHELL", "probe"], **check}})
     return Container("c1", "app", {}, health="starting", healthcheck=healthcheck)
 
 

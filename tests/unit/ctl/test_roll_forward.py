@@ -39,7 +39,7 @@ def test_the_version_that_serves_runs_with_its_workers_until_a_fix(world):
     assert "no longer serves" in command.last_line
     assert (world.served(), world.running("worker")) == ({"app2"}, ["app2"])
     assert (world.served("blog"), world.running("feeds")) == ({"blog1"}, ["blog1"])
-    last = world.history().standing[-1]
+    last = world.history().live_releases[-1]
     assert (last.number, last.outcome) == (2, Outcome.PARTIAL)
     assert world.deploy("web").exit_code == 1, "a retry does not make it a success"
     world.build()
@@ -50,7 +50,7 @@ def assert_stays_undone(world, command):
     assert "no longer serves" in command.last_line, command.output
     assert (command.exit_code, world.served(), world.running("worker")) == (1, set(), ["app1"])
     last = world.history().releases[-1]
-    assert (last.outcome, last.stands) == (Outcome.PARTIAL, False)
+    assert (last.outcome, last.is_live) == (Outcome.PARTIAL, False)
 
 
 def test_a_version_that_does_not_serve_stays_undone(world):

@@ -7,7 +7,7 @@ import pytest
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.snapshot_checks import bypass, sources_of
 from rosterd_ctl.project.model import Mount, Storage
-from rosterd_ctl.remote.running import Container, folder_of, lock_of
+from rosterd_ctl.remote.running import Container, lock_name, project_folder
 from tests.unit.ctl.world import World, bind, port, volume
 
 
@@ -45,11 +45,11 @@ def test_a_volume_has_to_be_plain(world, keys):
 
 
 def test_a_running_neighbour_counts_but_not_the_lock(world):
-    cron = Container("1", "cron", {}, mounts={"/x": Mount(Storage.PATH, folder_of("shop"), "/x")})
+    cron = Container("1", "cron", {}, mounts={"/x": Mount(Storage.PATH, project_folder("shop"), "/x")})
     world.change("web1", neighbours=(cron,))
     with pytest.raises(Refused, match="cron on web1"):
         world.plan()
-    world.change("web1", neighbours=(replace(cron, status="exited"), replace(cron, name=lock_of("shop"))))
+    world.change("web1", neighbours=(replace(cron, status="exited"), replace(cron, name=lock_name("shop"))))
     assert world.steps()
 
 

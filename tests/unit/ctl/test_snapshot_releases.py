@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from rosterd_ctl.remote.running import ONE_OFF, folder_of, lock_of
+from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_node.registrar import copier, guard
 from rosterd_node.registrar.snapshots import FOLDER, RESTORING
 from tests.simulation.releases.balancer import Balancer
@@ -15,7 +15,7 @@ from tests.simulation.releases.docker import Behaviour, Docker
 from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World
 
 LABELS = {"rosterd.hosts": "shop.example.org"}
-SNAPSHOTS = f"{folder_of(PROJECT)}/{FOLDER}"
+SNAPSHOTS = f"{project_folder(PROJECT)}/{FOLDER}"
 
 
 class CopyingDocker(Docker):
@@ -61,7 +61,7 @@ def world(tmp_path, monkeypatch):
 
     real_run = subprocess.run
     monkeypatch.setattr(subprocess, "run", run)
-    monkeypatch.setattr(socket, "gethostname", lambda: lock_of(PROJECT))
+    monkeypatch.setattr(socket, "gethostname", lambda: lock_name(PROJECT))
     monkeypatch.setattr("tests.simulation.releases.connection.Docker", CopyingDocker)
     monkeypatch.setattr("tests.simulation.releases.world.Balancer", VouchingBalancer)
     with closing(World(tmp_path)) as world:
@@ -135,7 +135,7 @@ def test_no_new_version_starts_without_its_snapshot(world):
 def test_a_guard_starts_nothing_until_the_data_is_whole(world, tmp_path):
     docker, swaps = world.web1.docker, tmp_path / "swaps.json"
     (web,), (reader,) = docker.running("web"), docker.running("reader")
-    docker.add(lock_of(PROJECT), web.image["Id"])
+    docker.add(lock_name(PROJECT), web.image["Id"])
     docker.stop(web.id)
     old = {container.id: {"policy": {"Name": "no"}, "since": ""} for container in (web, reader)}
     swaps.write_text(json.dumps([{"old": old, "new": []}]))
@@ -143,7 +143,7 @@ def test_a_guard_starts_nothing_until_the_data_is_whole(world, tmp_path):
     (docker.path_of("shop_uploads") / "half").touch()
 
     def boot():
-        guard.keep_watch(docker, docker.path_of(folder_of(PROJECT)), swaps, (), None)
+        guard.keep_watch(docker, docker.path_of(project_folder(PROJECT)), swaps, (), None)
 
     with pytest.raises(copier.HalfRestored, match=reader.name):
         boot()

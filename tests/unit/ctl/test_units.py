@@ -6,7 +6,7 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import COMPLETED, Image, Kind
-from rosterd_ctl.project.upstreams import upstreams_in
+from rosterd_ctl.project.upstreams import parse_upstreams
 from tests.unit.ctl.world import World, bind, volume
 
 STARTED = {"condition": "service_started"}
@@ -61,7 +61,7 @@ def test_changed_proxy_alone_runs_side_by_side(world):
     world.deploy()
     world.rebuild("proxy")
     (step,) = world.plan().all_steps
-    assert not step.why_stopped_first
+    assert not step.stop_first_reason
 
 
 def test_migration_of_the_app_runs_before_the_unit_and_its_workers_follow(world):
@@ -159,7 +159,7 @@ def test_site_starts_before_its_proxy_which_has_to_find_it_again(world):
 
 def test_comments_and_names_of_groups_are_no_upstreams():
     text = b"upstream db { server one:80 weight=2; }\n# proxy_pass http://old;\nserver { proxy_pass http://db/; }"
-    assert upstreams_in([text, b"uwsgi_pass two:3031;"]) == {"one", "two"}
+    assert parse_upstreams([text, b"uwsgi_pass two:3031;"]) == {"one", "two"}
 
 
 @pytest.mark.parametrize(

@@ -6,13 +6,13 @@ from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 
-from rosterd_ctl.planning.plan import Request, plan_of
-from rosterd_ctl.project.kinds import project_of
+from rosterd_ctl.planning.plan import Request, make_plan
+from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import COMPLETED, Image, Kind
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote.running import SERVICE, Container, HostState
 from rosterd_ctl.state.history import History, Outcome, Release
-from rosterd_ctl.state.history_format import history_in, text_of
+from rosterd_ctl.state.history_format import parse_history, text_of
 
 
 def bind(source, target, *, read_only=False):
@@ -52,11 +52,11 @@ class World:
             if mount["type"] == "bind":
                 mount["source"] = str(self.folder / mount["source"])
         images = {name: self.images[each["image"]] for name, each in self.services.items()}
-        return project_of(config, images, Sources(config, written, str).mounts)
+        return build_project(config, images, Sources(config, written, str).mounts)
 
     def plan(self, *named, project=None, **options):
         request = Request(project or self.project(), self.urls, named, **options)
-        return plan_of(request, list(self.hosts.values()), self.history)
+        return make_plan(request, list(self.hosts.values()), self.history)
 
     def steps(self, *named, **options):
         return [" ".join((each.service.name, *each.replicas)) for each in self.plan(*named, **options).steps]
@@ -64,7 +64,7 @@ class World:
     def deploy(self, *named, outcome=Outcome.KEPT, project=None):
         plan, number = self.plan(*named, project=project), self.history.next_number
         for name, host in list(self.hosts.items()):
-            document = plan.wanted.document(host, number)
+            document = plan.definitions.document(host, number)
             for step in plan.all_steps:
                 service = step.service
                 self.remove(name, service.name)
@@ -72,7 +72,7 @@ class World:
                     self.run(
                         name,
                         service.name,
-                        *plan.wanted.mounts(service, host),
+                        *plan.definitions.mounts(service, host),
                         labels=document["services"][service.name]["labels"],
                         status="exited" if service.kind is Kind.MIGRATION else "running",
                         environment=service.environment,
@@ -81,8 +81,10 @@ class World:
         replaced = tuple(each.service.name for each in plan.all_steps if each.service.kind in (Kind.SITE, Kind.WORKER))
         hosts = {each.service.name: tuple(each.replicas) for each in plan.all_steps}
         release = Release(number, "", "", "", {}, project=plan.result, replaced=replaced, hosts=hosts)
-        history = self.history.begun(release, plan.wanted.placement.layout).with_last(replace(release, outcome=outcome))
-        self.history = history_in(text_of(history).encode(), "")
+        history = self.history.begun(release, plan.definitions.placement.layout).with_last(
+            replace(release, outcome=outcome)
+        )
+        self.history = parse_history(text_of(history).encode(), "")
 
     def run(self, host, service, *mounts, labels=(), **fields):
         name, by_target = f"{service}-{next(self._ids)}", {each.target: each for each in mounts}
@@ -96,5 +98,5 @@ class World:
         self.hosts[host] = replace(self.hosts[host], **fields)
 
     def sources(self, service, host="web1"):
-        wanted = self.plan().wanted
+        wanted = self.plan().definitions
         return [each.source for each in wanted.mounts(wanted.project.services[service], self.hosts[host])]

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.remote.balancer import serving
-from rosterd_ctl.remote.hosts import Host, balancer_among
+from rosterd_ctl.remote.hosts import Host, find_balancer
 from rosterd_ctl.state.survey import Reach, former_host, survey
 
 
-class Whereabouts:
+class ProjectHosts:
     """Raises Refused unless a host and a balancer respond."""
 
     def __init__(self, project: str, urls: Sequence[str], reach: Reach) -> None:
@@ -25,14 +25,14 @@ class Whereabouts:
             pass  # a further host may have a newer history
         if not any(host.settings for host in self.hosts):
             self._add(self.seen.ledger.urls)
-        balancer_among(self.hosts)
+        find_balancer(self.hosts)
         self.served = serving(self.hosts, project)
         if self._add(self.served.alive_hosts):
             self.served = serving(self.hosts, project)
         if not self.served.balancers:
             raise Refused(f"no balancer responds ({min(self.served.silent.values())}): see `rosterctl status`")
         for name in self._untried():
-            say(f"warning: {name} has left the project and does not respond: what it still has stays there")
+            print_message(f"warning: {name} has left the project and does not respond: what it still has stays there")
 
     @property
     def names(self) -> set[str]:

@@ -46,7 +46,7 @@ def _depth(name: str, history: History, dependents: Collection[str] = ()) -> int
     return max((1 + _depth(needed, history, (*dependents, name)) for needed in needs), default=0)
 
 
-def as_down(ledger: Ledger, inventories: Sequence[Inventory], history: History) -> Ledger:
+def ledger_after_down(ledger: Ledger, inventories: Sequence[Inventory], history: History) -> Ledger:
     """Return the ledger with all that only the containers know. It is stored before the first one goes."""
     ledger = ledger.with_hosts([inventory.state for inventory in inventories])
     data, anonymous = dict(ledger.data), dict(ledger.anonymous_volumes)

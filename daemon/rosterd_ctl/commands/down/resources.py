@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Final
 
 from rosterd_ctl.project.model import Document, Project, Storage
-from rosterd_ctl.remote.running import PROJECT, Container, HostState, folder_of, lock_of
+from rosterd_ctl.remote.running import PROJECT, Container, HostState, lock_name, project_folder
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.ledger import Ledger
 
@@ -33,7 +33,7 @@ class Inventory:
     """The records of the other projects."""
 
 
-class Sort(StrEnum):
+class ResourceType(StrEnum):
     NETWORK = "network"
     VOLUME = "volume"
     IMAGE = "image"
@@ -41,14 +41,14 @@ class Sort(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Belonging:
+class Resource:
     host: str
-    sort: Sort
+    sort: ResourceType
     name: str
-    why_kept: str = ""
+    keep_reason: str = ""
 
 
-def networks_of(project: str, inventory: Inventory, history: History) -> Iterator[Belonging]:
+def networks_of(project: str, inventory: Inventory, history: History) -> Iterator[Resource]:
     if not history.releases:
         return
     users = dict(inventory.network_users)
@@ -57,33 +57,33 @@ def networks_of(project: str, inventory: Inventory, history: History) -> Iterato
     external = {network["name"] for network in _networks_in(history) if network.get("external")}
     for name, network in sorted(inventory.state.networks.items()):
         if _creator_of(network) == project and name not in external:
-            why_kept = f"{users[name]} uses it" if name in users else ""
-            yield Belonging(inventory.state.name, Sort.NETWORK, name, why_kept)
+            keep_reason = f"{users[name]} uses it" if name in users else ""
+            yield Resource(inventory.state.name, ResourceType.NETWORK, name, keep_reason)
 
 
-def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger) -> Iterator[Belonging]:
+def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger) -> Iterator[Resource]:
     """Yield what `--volumes` deletes, and the data that it leaves."""
-    host, folder = inventory.state, folder_of(project)
+    host, folder = inventory.state, project_folder(project)
     users = dict(_foreign_uses(project, inventory))
     anonymous = anonymous_volumes(inventory, history, ledger)
     recorded = {source for data in ledger.data.get(host.name, {}).values() for source in data.sources.values()}
     kept_devices = {}
     for name, volume in sorted(host.volumes.items()):
-        why_kept = _why_not_own(project, volume, history, is_anonymous=name in anonymous)
-        why_kept = why_kept or _why_needed(name, users) or _why_needed(volume["Mountpoint"], users)
+        keep_reason = _why_not_own(project, volume, history, is_anonymous=name in anonymous)
+        keep_reason = keep_reason or _why_needed(name, users) or _why_needed(volume["Mountpoint"], users)
         if name in anonymous | recorded or _creator_of(volume) == project:
-            yield Belonging(host.name, Sort.VOLUME, name, why_kept)
-        if why_kept and (device := (volume["Options"] or {}).get("device")):
+            yield Resource(host.name, ResourceType.VOLUME, name, keep_reason)
+        if keep_reason and (device := (volume["Options"] or {}).get("device")):
             kept_devices[device] = f"the volume {name}"
     for image in inventory.images:
-        yield Belonging(host.name, Sort.IMAGE, image)
+        yield Resource(host.name, ResourceType.IMAGE, image)
     users |= kept_devices
     for path in inventory.paths:
-        why_kept = f"{users[folder]} uses it" if folder in users else _why_needed(path, users)
-        yield Belonging(host.name, Sort.PATH, path, why_kept)
+        keep_reason = f"{users[folder]} uses it" if folder in users else _why_needed(path, users)
+        yield Resource(host.name, ResourceType.PATH, path, keep_reason)
     for path in sorted(recorded):
         if path.startswith("/") and not path.startswith(f"{folder}/"):
-            yield Belonging(host.name, Sort.PATH, path, "it is outside the project's folder")
+            yield Resource(host.name, ResourceType.PATH, path, "it is outside the project's folder")
 
 
 def anonymous_volumes(inventory: Inventory, history: History, ledger: Ledger) -> set[str]:
@@ -142,7 +142,7 @@ def _foreign_uses(project: str, inventory: Inventory) -> Iterator[tuple[str, str
     """Yield each volume and path that something else needs, with its user."""
     host = inventory.state
     for container in host.neighbours:
-        if container.name != lock_of(project):
+        if container.name != lock_name(project):
             yield from ((mount.source, container.name) for mount in container.mounts.values())
     for other, (history, ledger) in inventory.others.items():
         sources = list(history.layout.paths.get(host.name, {}).values())

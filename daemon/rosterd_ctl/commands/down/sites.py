@@ -8,10 +8,10 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from rosterd_ctl.commands.down.presence import Presence
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.remote.balancer import view_of
+from rosterd_ctl.remote.balancer import read_view
 from rosterd_ctl.remote.hosts import BALANCER, Host
 
 CLAIMS: Final = "/var/lib/rosterd/declared-services.json"
@@ -31,29 +31,29 @@ class Sites:
         for host in self._balancers:
             if claims := host.engine.read(BALANCER, CLAIMS):
                 names.update(self._presence.sites_in(json.loads(claims)))
-            elif any(site["source"] == "declared" for site in view_of(host).status["services"]):
+            elif any(site["source"] == "declared" for site in read_view(host).status["services"]):
                 raise Refused(f"the balancer on {host.name} lacks {CLAIMS}: check its disk, and unset proxy.state_dir")
         return sorted(names)
 
     def drain(self) -> None:
         """It uses `maint`, since `drain` leaves the last servers of a site in the traffic."""
-        views = in_parallel(view_of, self._balancers)
+        views = in_parallel(read_view, self._balancers)
         for name in sorted(views[0].failed_balancers):
-            say(f"warning: the balancer on {name} is down, and may keep the sites' names for a day")
+            print_message(f"warning: the balancer on {name} is down, and may keep the sites' names for a day")
         for name in self._presence.configured_sites_in(views[0]):
-            say(f"note: {name} stays without servers, until you remove it from [[services]] in the settings")
+            print_message(f"note: {name} stays without servers, until you remove it from [[services]] in the settings")
         if nodes := sorted({node for view in views for node in self._presence.nodes_in(view)}):
-            say(f"draining {', '.join(nodes)}, for up to {DRAIN_S} s")
+            print_message(f"draining {', '.join(nodes)}, for up to {DRAIN_S} s")
             if complaint := self._tell("maint", "--force", *nodes):
-                say(f"warning: {complaint}")
+                print_message(f"warning: {complaint}")
             self._await_idle()
 
     def _await_idle(self) -> None:
         """A connection that never ends must not keep a project up."""
         give_up_at = time.monotonic() + DRAIN_S
-        while any(map(self._presence.is_busy_in, in_parallel(view_of, self._balancers))):
+        while any(map(self._presence.is_busy_in, in_parallel(read_view, self._balancers))):
             if time.monotonic() >= give_up_at:
-                say("warning: going on, although requests may still be in progress")
+                print_message("warning: going on, although requests may still be in progress")
                 return
             time.sleep(POLL_S)
 
@@ -62,7 +62,7 @@ class Sites:
         give_up_at, complaints = time.monotonic() + GONE_WITHIN_S, dict[str, str]()
         while True:
             remains, vacant = list[str](), set[str]()
-            for host, view in zip(self._balancers, in_parallel(view_of, self._balancers), strict=True):
+            for host, view in zip(self._balancers, in_parallel(read_view, self._balancers), strict=True):
                 remains += (f"{host.name} still has {thing}" for thing in self._presence.remains_in(view, names))
                 vacant.update(site["name"] for site in view.status["services"] if site["forgotten_in_s"] is not None)
             if not remains or time.monotonic() >= give_up_at:

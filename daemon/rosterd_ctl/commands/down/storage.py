@@ -11,55 +11,55 @@ from typing import Final
 from docker.errors import NotFound
 from docker.types import LogConfig
 
-from rosterd_ctl.commands.down.resources import Belonging, Inventory, Sort
+from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceType
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE
 from rosterd_ctl.project.model import RELEASE_IMAGES, Document
 from rosterd_ctl.remote.engine import FAILURES, Engine, connect
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import ROOT, HostState, folder_of, neighbour_in
+from rosterd_ctl.remote.running import ROOT, HostState, parse_neighbour, project_folder
 from rosterd_ctl.state.history import History
-from rosterd_ctl.state.survey import records_in
+from rosterd_ctl.state.survey import read_records
 from rosterd_ctl.transfer.artifacts import SENT_IMAGES, tagged_on
 from rosterd_node.registrar.guard import HISTORY, LEDGER
 
 _RECORDS: Final = (LEDGER, HISTORY)
 
 
-def inventory_of(host: Host, project: str, state: HostState, history: History) -> Inventory:
+def read_inventory(host: Host, project: str, state: HostState, history: History) -> Inventory:
     listing = _as_root(host, ["find", ROOT, "-mindepth", "3", "-maxdepth", "3", "-ignore_readdir_race"])
     paths = [PurePosixPath(line) for line in sorted(listing.splitlines())]
     projects = {path.parent.name for path in paths if path.name in _RECORDS}
     with host.engine.mounted(host.image, ROOT) as window:
-        others = {other: records_in(host, window, other) for other in sorted(projects - {project})}
+        others = {other: read_records(host, window, other) for other in sorted(projects - {project})}
     listed = host.engine.api.containers(all=True)
     own = host.all_containers(project)
     own_ids = {container.id for container in own}
     strangers = [container for container in listed if container["Id"] not in own_ids]
     return Inventory(
-        state=replace(state, neighbours=tuple(map(neighbour_in, strangers))),
+        state=replace(state, neighbours=tuple(map(parse_neighbour, strangers))),
         containers=own,
-        paths=[str(path) for path in paths if str(path.parent) == folder_of(project)],
+        paths=[str(path) for path in paths if str(path.parent) == project_folder(project)],
         images=_images_of(host.engine, project, history),
         network_users=dict(_network_users(strangers)),
         others=others,
     )
 
 
-def delete(host: Host, belongings: Sequence[Belonging]) -> None:
+def delete(host: Host, belongings: Sequence[Resource]) -> None:
     """The history and the ledger stay, so that a second run can finish this."""
     paths = []
     for belonging in belongings:
         with contextlib.suppress(NotFound):
             match belonging.sort:
-                case Sort.NETWORK:
+                case ResourceType.NETWORK:
                     host.engine.api.remove_network(belonging.name)
-                case Sort.VOLUME:
+                case ResourceType.VOLUME:
                     host.engine.api.remove_volume(belonging.name)
-                case Sort.IMAGE:
+                case ResourceType.IMAGE:
                     host.engine.untag(belonging.name)
-                case Sort.PATH if PurePosixPath(belonging.name).name not in _RECORDS:
+                case ResourceType.PATH if PurePosixPath(belonging.name).name not in _RECORDS:
                     paths.append(belonging.name)
     if paths:
         _as_root(host, ["rm", "-rf", "--one-file-system", *paths])
@@ -67,7 +67,7 @@ def delete(host: Host, belongings: Sequence[Belonging]) -> None:
 
 def delete_records(host: Host, project: str) -> None:
     script = f'rm -f "$0/{LEDGER}" "$0/{HISTORY}" && rmdir --ignore-fail-on-non-empty "$0"'
-    _as_root(host, ["sh", "-c", script, folder_of(project)])
+    _as_root(host, ["sh", "-c", script, project_folder(project)])
 
 
 def untag_local_images(project: str) -> None:
@@ -93,7 +93,7 @@ def _tags_in(repository: str, engine: Engine, project: str) -> list[str]:
 def _network_users(containers: Sequence[Document]) -> Iterator[tuple[str, str]]:
     """Docker would remove the network of a stopped container, which then cannot start."""
     for listed in containers:
-        yield from ((network, neighbour_in(listed).name) for network in listed["NetworkSettings"]["Networks"] or ())
+        yield from ((network, parse_neighbour(listed).name) for network in listed["NetworkSettings"]["Networks"] or ())
 
 
 def _as_root(host: Host, command: Sequence[str]) -> str:

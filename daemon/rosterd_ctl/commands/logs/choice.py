@@ -62,7 +62,7 @@ class Choice:
 
     def _releases(self, history: History) -> Iterator[Release]:
         """An undone release is left out, since it may not have started all its services."""
-        for release, successor in zip_longest(history.standing, history.standing[1:]):
+        for release, successor in zip_longest(history.live_releases, history.live_releases[1:]):
             is_earlier = successor and successor.time < self.since
             is_later = self.until and release.time > self.until
             if self.release in (None, release.number) and not is_earlier and not is_later:
@@ -74,5 +74,5 @@ def _has_run(life: Life, release: Release, history: History) -> bool:
         return True
     project = history.project_with(life.service, life.first)
     is_earlier_migration = project is not None and project.services[life.service].kind is Kind.MIGRATION
-    is_old_version = not release.stands and life.service in release.hosts
+    is_old_version = not release.is_live and life.service in release.hosts
     return life.includes(release.number) and not is_earlier_migration and not is_old_version

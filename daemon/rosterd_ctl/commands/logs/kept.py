@@ -7,13 +7,13 @@ import zlib
 from datetime import UTC, datetime
 
 from rosterd_ctl.commands.logs.choice import Choice, Life
-from rosterd_ctl.commands.logs.lines import Line, lines_in
-from rosterd_ctl.commands.logs.times import stamp_of
-from rosterd_ctl.console import say
+from rosterd_ctl.commands.logs.lines import Line, parse_lines
+from rosterd_ctl.commands.logs.times import format_timestamp
+from rosterd_ctl.console import print_message
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import folder_of
+from rosterd_ctl.remote.running import project_folder
 from rosterd_ctl.state.history import History
-from rosterd_ctl.state.history_format import history_in
+from rosterd_ctl.state.history_format import parse_history
 from rosterd_node.registrar.guard import HISTORY
 from rosterd_node.registrar.log_keeper import FOLDER, INDEX, KeptLog, logs_in
 
@@ -26,31 +26,31 @@ class KeptLogs:
     """`window` is a container that has the project's folder."""
 
     def __init__(self, host: Host, window: str, project: str) -> None:
-        self._host, self._window, self._folder = host, window, folder_of(project)
+        self._host, self._window, self._folder = host, window, project_folder(project)
 
     def history(self) -> History:
         content = self._read(HISTORY)
-        return history_in(content, f"{self._folder}/{HISTORY} on {self._host.name}") if content else History()
+        return parse_history(content, f"{self._folder}/{HISTORY} on {self._host.name}") if content else History()
 
     def listed(self) -> list[KeptLog]:
         return logs_in(self._read(f"{FOLDER}/{INDEX}"))
 
     def lines(self, log: KeptLog, choice: Choice) -> list[Line]:
         """As in Docker, the tail is taken first, and the times choose among its lines."""
-        if choice.tail == 0 or stamp_of(datetime.fromtimestamp(log.removed_at, UTC)) < choice.since:
+        if choice.tail == 0 or format_timestamp(datetime.fromtimestamp(log.removed_at, UTC)) < choice.since:
             return []
         source = f"{log.name}@{self._host.name}"
         if log.release:  # a later container may have the same name
             source += f" (release {log.release})"
         content = _unpacked(self._read(f"{FOLDER}/{log.file}"))
         if content is None:
-            say(f"warning: the kept log of {source} is missing or damaged")
+            print_message(f"warning: the kept log of {source} is missing or damaged")
             return []
-        lines = list(lines_in((line.decode(errors="replace") for line in content.splitlines()), source))
+        lines = list(parse_lines((line.decode(errors="replace") for line in content.splitlines()), source))
         if choice.tail and choice.tail <= len(lines):
             lines = lines[-choice.tail :]
         elif log.is_cut and lines and choice.since < lines[0].stamp:
-            say(f"note: only the end of the log of {source} was kept, from {lines[0].stamp} on")
+            print_message(f"note: only the end of the log of {source} was kept, from {lines[0].stamp} on")
         return [line for line in lines if choice.has_time(line.stamp)]
 
     def _read(self, name: str) -> bytes:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import click
 
-from rosterd_ctl.console import harmless
+from rosterd_ctl.console import printable
 
 _STAMP: Final = re.compile(r"[\d-]{10}T[\d:.]+Z")
 
@@ -19,13 +19,13 @@ class Line(NamedTuple):
     text: str
 
     def shown(self, *, timestamps: bool) -> str:
-        text = self.text if self.text.isprintable() else harmless(click.unstyle(self.text))
+        text = self.text if self.text.isprintable() else printable(click.unstyle(self.text))
         if timestamps and self.stamp:
             text = f"{self.stamp} {text}"
         return f"{self.source} | {text}"
 
 
-def lines_in(log: Iterable[str], source: str, seen_until: str = "") -> Iterator[Line]:
+def parse_lines(log: Iterable[str], source: str, seen_until: str = "") -> Iterator[Line]:
     latest = seen_until
     for line in log:
         stamp, _, text = line.rstrip().partition(" ")

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 
 from rosterd_ctl.commands.logs.choice import Choice
-from rosterd_ctl.commands.logs.lines import Line, lines_in
+from rosterd_ctl.commands.logs.lines import Line, parse_lines
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
@@ -49,6 +49,6 @@ class LiveLog:
         with subprocess.Popen(
             command, env=self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
         ) as docker:
-            for line in lines_in(docker.stdout or (), f"{self._container.name}@{self._host.name}", self._read_until):
+            for line in parse_lines(docker.stdout or (), f"{self._container.name}@{self._host.name}", self._read_until):
                 self._read_until = max(self._read_until, line.stamp)
                 yield line

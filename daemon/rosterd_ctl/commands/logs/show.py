@@ -15,12 +15,12 @@ from rosterd_ctl.commands.logs.choice import Choice, Life
 from rosterd_ctl.commands.logs.kept import KeptLogs, life_of
 from rosterd_ctl.commands.logs.lines import Line
 from rosterd_ctl.commands.logs.live import LiveLog
-from rosterd_ctl.commands.logs.times import stamp_of
-from rosterd_ctl.console import say
+from rosterd_ctl.commands.logs.times import format_timestamp
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, reachable
-from rosterd_ctl.remote.running import ROOT, Container, container_in
+from rosterd_ctl.remote.running import ROOT, Container, parse_container
 from rosterd_ctl.state.history import History, newest
 
 OWN_CONTAINERS: Final = (BALANCER, AGENT, "rosterd-registrar")
@@ -46,7 +46,7 @@ def show_logs(targets: Targets, choice: Choice, *, follow: bool, timestamps: boo
         logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
         for line in sorted([*found.kept_lines, *(line for log in logs.values() for line in log.last_lines())]):
             show(line)
-        while follow and (not choice.until or stamp_of(datetime.now(UTC)) < choice.until):
+        while follow and (not choice.until or format_timestamp(datetime.now(UTC)) < choice.until):
             for host, container in _containers(hosts, targets, choice):
                 if choice.has_life(_life_of(container), found.history):
                     log = logs.setdefault(container.id, LiveLog(host, container, choice))
@@ -67,7 +67,7 @@ def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
         choice.require_release(history)
         for name, url in history.layout.urls.items():
             if url not in targets.urls and all(host.name != name for host in hosts):
-                say(f"note: the project has logs on {name} too: add --on {url}")
+                print_message(f"note: the project has logs on {name} too: add --on {url}")
         live = [(host, container) for host, container in live if choice.has_life(_life_of(container), history)]
         lives, lines = [_life_of(container) for _, container in live], []
         present = {container.id for _, container in live}  # a removal may have failed after its log was kept
@@ -78,7 +78,7 @@ def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
                     lines += store.lines(log, choice)
     _require_services(lives, targets, choice)
     for service, numbers in choice.gaps(lives, history):
-        say(f"note: no log of {service} is kept for release {', '.join(map(str, numbers))}")
+        print_message(f"note: no log of {service} is kept for release {', '.join(map(str, numbers))}")
     return Found(history, live, lines)
 
 
@@ -89,7 +89,7 @@ def _is_about_project(choice: Choice) -> bool:
 def _containers(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Iterator[tuple[Host, Container]]:
     for host in hosts:
         own = (host.engine.container(name) for name in choice.services if name in OWN_CONTAINERS)
-        yield from ((host, container_in(inspected)) for inspected in own if inspected)
+        yield from ((host, parse_container(inspected)) for inspected in own if inspected)
         if _is_about_project(choice):
             containers = host.containers(targets.project)
             yield from ((host, container) for container in containers if choice.has_service(container.service))

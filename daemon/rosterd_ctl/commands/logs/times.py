@@ -13,20 +13,20 @@ _EARLIEST: Final = datetime.fromtimestamp(1, UTC)
 """Docker takes 0 for no limit."""
 
 
-def stamp_of(moment: datetime) -> str:
+def format_timestamp(moment: datetime) -> str:
     """Write a time as Docker does before a line. Such stamps compare as text."""
     return f"{max(moment, _EARLIEST).astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}000Z"
 
 
-def stamp_in(text: str, now: datetime) -> str:
+def parse_timestamp(text: str, now: datetime) -> str:
     """Read an age, a Unix time or a date, which is local unless it names a zone. Raises ValueError."""
     try:
         if re.fullmatch(f"(?:{_PART})+", text):
             age_s = sum(float(count) * _SECONDS_IN[unit] for count, unit in re.findall(_PART, text))
-            return stamp_of(now - timedelta(seconds=age_s))
+            return format_timestamp(now - timedelta(seconds=age_s))
         if re.fullmatch(_NUMBER, text):
-            return stamp_of(datetime.fromtimestamp(float(text), UTC))
-        return stamp_of(datetime.fromisoformat(text).astimezone())
+            return format_timestamp(datetime.fromtimestamp(float(text), UTC))
+        return format_timestamp(datetime.fromisoformat(text).astimezone())
     except (ValueError, OverflowError, OSError):
         raise ValueError(
             f"{text!r} is no time: write an age such as 90m or 24h, or a time such as 2026-01-02T13:23:37Z"

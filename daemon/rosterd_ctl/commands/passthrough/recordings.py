@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from rosterd_ctl.commands.passthrough import calls
-from rosterd_ctl.console import say
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.hosts import BALANCER, Host
 
@@ -22,7 +22,7 @@ def record(balancer: Host, arguments: Sequence[str], file: Path | None) -> int:
     if file is None:
         exit_code = calls.attached(balancer, ["record", *arguments])
         if "-" not in arguments:
-            say(
+            print_message(
                 "note: FILE is in the balancer's container; for this machine, `rosterctl record --save recording.jsonl`"
             )
         return exit_code
@@ -30,7 +30,9 @@ def record(balancer: Host, arguments: Sequence[str], file: Path | None) -> int:
     sys.stderr.write(done.stderr)
     if done.returncode == 0:
         _write_privately(file, done.stdout)
-        say(f"done: saved the decisions of {balancer.name}; `rosterctl replay {shlex.quote(str(file))}` repeats them")
+        print_message(
+            f"done: saved the decisions of {balancer.name}; `rosterctl replay {shlex.quote(str(file))}` repeats them"
+        )
     return done.returncode
 
 
@@ -48,7 +50,9 @@ def _is_only_here(balancer: Host, name: str) -> bool:
         return False
     is_missing, _, _ = balancer.engine.execute(BALANCER, ["test", "-e", name])
     if not is_missing:
-        say(f"note: this is the balancer's {name}; for this machine's, run `rosterctl replay - <{shlex.quote(name)}`")
+        print_message(
+            f"note: this is the balancer's {name}; for this machine's, run `rosterctl replay - <{shlex.quote(name)}`"
+        )
     return bool(is_missing)
 
 

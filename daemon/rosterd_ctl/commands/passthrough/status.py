@@ -13,14 +13,14 @@ import click
 from rosterd_ctl.cluster.settings import localized
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
-from rosterd_ctl.console import harmless, pasteable, say
+from rosterd_ctl.console import complete_hints, print_message, printable
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.jobs import meanwhile
+from rosterd_ctl.jobs import in_background
 from rosterd_ctl.project.checkout import Targets
-from rosterd_ctl.remote.engine import FAILURES, cause_of
-from rosterd_ctl.remote.hosts import Host, balancer_among, members, reachable
-from rosterd_ctl.remote.running import lock_of
-from rosterd_ctl.state.drift import PARTLY_DOWN, drift, is_down, of_retired
+from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.hosts import Host, find_balancer, members, reachable
+from rosterd_ctl.remote.running import lock_name
+from rosterd_ctl.state.drift import PARTLY_DOWN, describe_retired, drift, is_down
 from rosterd_ctl.state.survey import retired_on, returned_hosts, survey
 
 
@@ -36,11 +36,11 @@ def _check(read_targets: Callable[[], Targets], arguments: Sequence[str]) -> int
     """A monitoring system shows only the standard output, so every error becomes a verdict."""
     try:
         done, found = _ask(read_targets(), arguments)
-        line, exit_code = verdict.as_check(localized(done.stdout), done.returncode, found)
+        line, exit_code = verdict.format_check(localized(done.stdout), done.returncode, found)
     except FAILURES as error:
         exit_code = _exit_code_of(error)
-        line = verdict.check_line(exit_code, cause_of(error))
-    click.echo(harmless(line))
+        line = verdict.check_line(exit_code, describe_error(error))
+    click.echo(printable(line))
     return exit_code
 
 
@@ -65,7 +65,7 @@ def _show_text(done: subprocess.CompletedProcess[str], found: Findings) -> int:
 
 def _warn_of(found: Findings) -> None:
     for problem in found.problems:
-        say(f"warning: {problem}")
+        print_message(f"warning: {problem}")
 
 
 def _ask(
@@ -73,33 +73,35 @@ def _ask(
 ) -> tuple[subprocess.CompletedProcess[str], Findings]:
     with contextlib.ExitStack() as stack:
         hosts = reachable(targets.urls, stack)
-        balancer = balancer_among(hosts)
+        balancer = find_balancer(hosts)
         reached = {host.url for host in hosts}
         found = Findings(targets.name, [url or "this machine" for url in targets.urls if url not in reached])
-        with meanwhile(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
+        with in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
             try:
                 if targets.name:
                     found = _with_project(found, hosts, targets.project, stack)
             except FAILURES as error:  # the balancer's status is of use without the survey
-                found = replace(found, problems=[cause_of(error)], failure_code=_exit_code_of(error))
+                found = replace(found, problems=[describe_error(error)], failure_code=_exit_code_of(error))
     done = asked.result()
     sys.stderr.write(localized(done.stderr))
     if found.is_being_released:
-        say(f"note: {found.project} is being released")
+        print_message(f"note: {found.project} is being released")
     return done, found
 
 
 def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: contextlib.ExitStack) -> Findings:
     seen = survey(hosts, project)
     running = {container.name for state in seen.states for container in state.neighbours if container.is_running}
-    if lock_of(project) in running:
+    if lock_name(project) in running:
         return replace(found, is_being_released=True)
     problems = list(drift(seen.states, seen.history))
     if PARTLY_DOWN not in problems:  # otherwise `down` removes the retired containers
         hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
-        problems += (of_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger))
+        problems += (
+            describe_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger)
+        )
     return replace(
-        found, problems=list(map(pasteable, problems)), is_down_where_seen=is_down(seen.states, seen.history)
+        found, problems=list(map(complete_hints, problems)), is_down_where_seen=is_down(seen.states, seen.history)
     )
 
 

@@ -23,8 +23,8 @@ class Findings:
     failure_code: int = 0
     """The exit code of an error that has ended the survey."""
 
-    def exit_code(self, of_balancer: int) -> int:
-        return max(of_balancer, self.failure_code, int(bool(self.problems)))
+    def exit_code(self, balancer_code: int) -> int:
+        return max(balancer_code, self.failure_code, int(bool(self.problems)))
 
     @property
     def is_down(self) -> bool:
@@ -40,12 +40,12 @@ class Findings:
         return remarks
 
 
-def as_check(line: str, of_balancer: int, found: Findings) -> tuple[str, int]:
+def format_check(line: str, balancer_code: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
-    exit_code = found.exit_code(of_balancer)
+    exit_code = found.exit_code(balancer_code)
     own = [*found.remarks, *found.problems]
-    text = line.strip().removeprefix(f"{_WORDS.get(of_balancer)}: ") or "the balancer has printed no status"
-    parts = [*own, f"the balancer: {text}"] if exit_code > of_balancer else [text, *own]
+    text = line.strip().removeprefix(f"{_WORDS.get(balancer_code)}: ") or "the balancer has printed no status"
+    parts = [*own, f"the balancer: {text}"] if exit_code > balancer_code else [text, *own]
     return check_line(exit_code, "; ".join(parts)), exit_code
 
 
@@ -53,16 +53,16 @@ def check_line(exit_code: int, text: str) -> str:
     return f"{_WORDS.get(exit_code, 'UNKNOWN')}: {' '.join(text.split())}"
 
 
-def headline(of_balancer: str, found: Findings) -> str:
+def headline(balancer_headline: str, found: Findings) -> str:
     parts = found.remarks
     if count := len(found.problems):
         parts.append(f"{found.project} has {count} {'problem' if count == 1 else 'problems'}")
     if not parts:
-        return of_balancer
-    return "; ".join([*parts, f"the balancer: {of_balancer or 'no status'}"])
+        return balancer_headline
+    return "; ".join([*parts, f"the balancer: {balancer_headline or 'no status'}"])
 
 
-def as_json(status: str, of_balancer: int, found: Findings) -> str:
+def as_json(status: str, balancer_code: int, found: Findings) -> str:
     """Raises ValueError if the balancer has printed no whole status."""
     project = {
         "name": found.project,
@@ -71,7 +71,7 @@ def as_json(status: str, of_balancer: int, found: Findings) -> str:
         "problems": found.problems,
     }
     added = {
-        "ok": found.exit_code(of_balancer) == 0,
+        "ok": found.exit_code(balancer_code) == 0,
         "project": project if found.project else None,
         "unreachable_hosts": found.unreachable,
     }
