@@ -1,6 +1,7 @@
 """Follows the lists of the Docker hosts that gossip names, and adds their containers to each snapshot.
 
 Each alive host has one long poll. The lists are also stored, for the commands and for the daemon's next start.
+A superseded host is not asked: a copy's list could retire the original's containers, which have the same ids.
 """
 
 from __future__ import annotations
@@ -15,7 +16,17 @@ import structlog
 
 from rosterd.errors import KeysError
 from rosterd.escaping import escaped
-from rosterd.members.hosts import Host, HostList, expects_no_server, hosts_in, problems_of, with_containers
+from rosterd.members.hosts import (
+    Host,
+    HostList,
+    address_problems,
+    expects_no_server,
+    hosts_in,
+    problems_of,
+    superseded_hosts,
+    with_containers,
+    with_superseded_marked,
+)
 from rosterd.serf.keys import Keyring
 from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
 from rosterd_node.endpoints import join_endpoint
@@ -66,6 +77,10 @@ class HostLists:
         present = {host.key for host in self._hosts}
         self._seen_at = {key: at for key, at in self._seen_at.items() if now < at + KEPT_S}
         self._lists = {key: each for key, each in self._lists.items() if key in present or key in self._seen_at}
+        marked = with_superseded_marked(self._hosts, self._lists)
+        if marked != self._lists:
+            self._lists = marked
+            self._lists_changed.set()
         self._hosts_changed.set()
         self._pass_on()
 
@@ -88,10 +103,11 @@ class HostLists:
             group.create_task(self._store_changes())
             while True:
                 self._hosts_changed.clear()
-                alive = {host for host in self._hosts if host.is_alive}
-                for host in polls.keys() - alive:
+                superseded = superseded_hosts(self._hosts, self._lists)
+                serving = {host for host in self._hosts if host.is_alive and host.key not in superseded}
+                for host in polls.keys() - serving:
                     polls.pop(host).cancel()
-                for host in alive - polls.keys():
+                for host in serving - polls.keys():
                     polls[host] = group.create_task(self._follow(session, host))
                 await self._hosts_changed.wait()
 
@@ -99,7 +115,7 @@ class HostLists:
         if self._snapshot is not None:
             records = with_containers(self._snapshot.records, self._lists)
             is_empty = expects_no_server(self._hosts, self._lists)
-            problems = tuple(problems_of(self._hosts, self._lists))
+            problems = (*problems_of(self._hosts, self._lists), *address_problems(self._snapshot.records, self._hosts))
             whole = replace(self._snapshot, records=records, expects_no_server=is_empty, host_problems=problems)
             self._listener.snapshot_read(whole)
 
@@ -156,6 +172,8 @@ class HostLists:
 
     def _take(self, host: Host, body: bytes) -> None:
         running, roles, is_alone = listing.decode(body), listing.roles_in(body), listing.is_from_lone_host(body)
+        if self._lists.get(host.key, HostList()).superseded_by:  # its poll is about to be cancelled
+            return
         has_learned = self._learn_retired(listing.retired_in(body))
         before = self._lists.get(host.key, HostList())
         after = before.after(running, roles, is_alone=is_alone).retiring(self._retired)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rosterd import compat
 from rosterd.members.hosts import HostList
 from rosterd.system.files import MIB, read_regular, replace_file
 from rosterd.system.stored_json import OF_DAMAGE
+from rosterd_node.hosts.twins import parse_admission
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -27,7 +28,7 @@ def read_lists(path: Path | None) -> Mapping[str, HostList]:
     try:
         stored = json.loads(read_regular(path, MAX_BYTES))
         hosts = stored["hosts"] if stored["version"] == VERSION else {}
-        return {key: HostList(_listing(each["running"]), _listing(each["departed"])) for key, each in hosts.items()}
+        return {key: _host_list(each) for key, each in hosts.items()}
     except (OSError, *OF_DAMAGE):
         return {}
 
@@ -39,6 +40,11 @@ def read_retired(path: Path) -> tuple[str, ...]:
         return tuple(map(str, stored["retired"])) if stored["version"] == VERSION else ()
     except (OSError, *OF_DAMAGE):
         return ()
+
+
+def _host_list(stored: Mapping[str, Any]) -> HostList:
+    running, departed = _listing(stored["running"]), _listing(stored["departed"])
+    return HostList(running, departed, superseded_by=parse_admission(stored.get("superseded_by")))
 
 
 def _listing(stored: Listing) -> Listing:
@@ -56,5 +62,8 @@ def write_lists(path: Path, lists: Mapping[str, HostList], retired: Sequence[str
     """Raises OSError, also in place of replacing a newer release's file. A damaged file is of no use, and goes."""
     if (version := _version_of(path)) > VERSION:
         raise OSError(f"{path} {compat.version_error(version, VERSION)}, or remove the file")
-    hosts = {key: {"running": each.running, "departed": each.departed} for key, each in lists.items()}
+    hosts = {
+        key: {"running": each.running, "departed": each.departed, "superseded_by": each.superseded_by}
+        for key, each in lists.items()
+    }
     replace_file(path, json.dumps({"version": VERSION, "hosts": hosts, "retired": retired}).encode())
