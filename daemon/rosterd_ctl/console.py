@@ -12,27 +12,15 @@ from collections.abc import Callable, Iterator, Sequence
 import click
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import Invocation
 
 _INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _FIRST_PROGRESS_S = 3.0
 _NEXT_PROGRESS_S = 10.0
 
-_invocation = Invocation()
-
-
-def advise_for(invocation: Invocation) -> None:
-    global _invocation  # noqa: PLW0603  a process has one command line, and any of its threads may speak
-    _invocation = invocation
-
-
-def complete_hints(message: str) -> str:
-    return _invocation.completed(message)
-
 
 def print_message(text: str) -> None:
     with contextlib.suppress(OSError):  # the terminal may be gone, and an undo has to go on
-        sys.stderr.write(f"{printable(complete_hints(text))}\n")
+        sys.stderr.write(f"{printable(text)}\n")
 
 
 @contextlib.contextmanager

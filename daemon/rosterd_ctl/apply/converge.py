@@ -18,6 +18,7 @@ from rosterd_ctl.apply.switch import Run
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import checks
 from rosterd_ctl.planning.definitions import Definitions
@@ -141,10 +142,14 @@ class Convergence:
     ) -> Definitions:
         history = self._records.history
         if desired.kind is Kind.DATA:
-            raise CtlError("its container is gone, and its data may be newer than the release: run `rosterctl deploy`")
+            raise CtlError(
+                f"its container is gone, and its data may be newer than the release: run {rosterctl('deploy')}"
+            )
         project = history.project_with(desired.name, desired.origin)
         if project is None:
-            raise CtlError("its container is gone, and no release has it: run `rosterctl deploy` on the earlier source")
+            raise CtlError(
+                f"its container is gone, and no release has it: run {rosterctl('deploy')} on the earlier source"
+            )
         hosts = {service.name: service.replicas or history.hosts_of(service.name) for service in goal}
         return Definitions(project, placement_on(project, hosts, states, history.layout))
 
@@ -226,7 +231,8 @@ class Convergence:
             records.save()
             if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
                 print_message(
-                    "warning: a host that returns may serve a replaced version, until `rosterctl setup` and a release"
+                    "warning: a host that returns may serve a replaced version, "
+                    f"until {rosterctl('setup')} and a release"
                 )
 
     # --- the outcome -----------------------------------------------------------------------------------------------
@@ -235,7 +241,7 @@ class Convergence:
         release, history = self._release, self._records.history
         given_up = [desired.name for desired in goal if desired.is_given_up]
         judged = [desired for desired in goal if not self._is_excused(desired)]
-        faults = {name: Fault(name, "has not got this release", f"rosterctl logs {name}") for name in given_up}
+        faults = {name: Fault(name, "has not got this release", rosterctl("logs", name)) for name in given_up}
         faults.update((fault.service, fault) for fault in observed.faults(judged))
         problems = [*failures, *map(self._described, faults.values())]
         outcome = Outcome.KEPT if self._has_passed else Outcome.UNDONE

@@ -8,6 +8,7 @@ from rosterd_ctl.apply.converge import Convergence, Result
 from rosterd_ctl.apply.proxies import proxies_following
 from rosterd_ctl.apply.switch import Run, SiteSwitch
 from rosterd_ctl.console import print_message
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import Outcome
 from rosterd_ctl.state.records import Records
@@ -45,7 +46,7 @@ def _end_release(run: Run, records: Records, artifacts: Artifacts) -> Result:
         has_snapshot = release.services[name].takes_snapshot and not release.is_restart
         if has_snapshot and records.release.outcome is not Outcome.FINISHING:
             print_message(
-                f"{name}: a recovery takes no data back: if the old version needs that, see `rosterctl snapshots`"
+                f"{name}: a recovery takes no data back: if the old version needs that, see {rosterctl('snapshots')}"
             )
     return Convergence(run, records, artifacts).converge()
 

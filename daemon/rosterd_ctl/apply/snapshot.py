@@ -12,7 +12,7 @@ from dataclasses import asdict
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on
+from rosterd_ctl.hints import docker_on, rosterctl, rosterctl_on
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.planning.plan import Plan
@@ -59,7 +59,8 @@ class SiteSnapshot:
         except CopyFailed as error:
             cause = str(error)
         self._print(f"its data stays as the new version has left it, since {cause}")
-        self._print(f"to take the data back, run `rosterctl restore-snapshot {copy.number}{self._naming(lock.host)}`")
+        url = lock.host.url if len(self._locks) > 1 else ""
+        self._print(f"to take the data back, run {rosterctl_on(url, 'restore-snapshot', str(copy.number))}")
 
     def _take_on(self, lock: Lock) -> None:
         containers = self._containers_on(lock.host)
@@ -88,9 +89,6 @@ class SiteSnapshot:
     def _containers_on(self, host: Host) -> list[Container]:
         return [container for name in self._unit for container in host.containers(self._project, name)]
 
-    def _naming(self, host: Host) -> str:
-        return f" --on {host.url}" if len(self._locks) > 1 else ""
-
     def _print(self, text: str) -> None:
         print_message(f"{self._site}: {text}")
 
@@ -103,7 +101,7 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
     states = {state.name: state for placed in plan.definitions.placement.hosts.values() for state in placed}
     for lock in locks:
         if not lock.keeps_ledger:  # also one with only a balancer, which has to vouch for the hold
-            raise Refused(f"rosterd on {lock.host.name} is too old for {EXTENSION}.snapshot: run `rosterctl setup`")
+            raise Refused(f"rosterd on {lock.host.name} is too old for {EXTENSION}.snapshot: run {rosterctl('setup')}")
         if (state := states.get(lock.host.name)) is None:
             continue
         sources = {

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rosterd_ctl.apply.desired import DesiredService
+from rosterd_ctl.hints import Hint, docker_on, rosterctl
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Server, Serving
@@ -21,14 +22,14 @@ class Fault:
 
     service: str
     text: str
-    command: str
+    command: Hint
     is_starting: bool = False
     """The service may only need more time."""
     is_only_unhealthy: bool = False
     """It runs, and may just have a HEALTHCHECK that cannot pass."""
 
     def __str__(self) -> str:
-        return f"{self.service} {self.text}: run `{self.command}`"
+        return f"{self.service} {self.text}: run {self.command}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,22 +68,22 @@ class Observation:
             yield from self._unserved(desired)
         for host in self.hosts:
             for container in (container for container in desired.obsolete_on(host) if container.is_running):
-                yield Fault(desired.name, f"still runs {container.origin} on {host.name}", "rosterctl deploy")
+                yield Fault(desired.name, f"still runs {container.origin} on {host.name}", rosterctl("deploy"))
         if desired.kind is not Kind.SITE:
             for host, container in running:
                 if container.health == "starting" or host.now < container.started_at + STEADY_S:
                     text = f"is still starting on {host.name}"
-                    yield Fault(desired.name, text, f"rosterctl logs {desired.name}", is_starting=True)
+                    yield Fault(desired.name, text, rosterctl("logs", desired.name), is_starting=True)
 
     def _absences(self, desired: DesiredService) -> Iterator[Fault]:
         name = desired.name
         if desired.replicas and not any(host.name in desired.replicas for host in self.hosts):
-            yield Fault(name, f"is on {min(desired.replicas)}, which does not respond", "rosterctl deploy")
+            yield Fault(name, f"is on {min(desired.replicas)}, which does not respond", rosterctl("deploy"))
         for host in filter(desired.missing_count, self.hosts):
             if any(container.status == "exited" for container in desired.matching_on(host)):
-                yield Fault(name, f"has ended on {host.name}", f"rosterctl logs {name}")
+                yield Fault(name, f"has ended on {host.name}", rosterctl("logs", name))
             else:
-                yield Fault(name, f"is not running on {host.name}", "rosterctl deploy")
+                yield Fault(name, f"is not running on {host.name}", rosterctl("deploy"))
 
     def _unserved(self, site: DesiredService) -> Iterator[Fault]:
         servers = self._servers(site)
@@ -90,11 +91,11 @@ class Observation:
         if self._served_by(site):
             lacking -= {balancer for server in servers for balancer in server.ignored_by}
         if not self.serving.balancers:
-            yield Fault(site.name, "may be down, since no balancer responds", "rosterctl status", is_starting=True)
+            yield Fault(site.name, "may be down, since no balancer responds", rosterctl("status"), is_starting=True)
         elif lacking and not any(server.is_closed for server in servers):
             cause = next((server.problem for server in servers if server.problem), "it has not joined the cluster")
             text = f"is not served by {', '.join(sorted(lacking))} ({cause})"
-            yield Fault(site.name, text, f"rosterctl logs {site.name}", is_starting=True)
+            yield Fault(site.name, text, rosterctl("logs", site.name), is_starting=True)
 
     def _servers(self, site: DesiredService) -> list[Server]:
         servers = (self.serving.server(container.id) for host in self.hosts for container in site.running_on(host))
@@ -105,11 +106,11 @@ class Observation:
 
 
 def _crashes(container: Container, host: HostState) -> Iterator[Fault]:
-    name, logs = container.service, f"rosterctl logs {container.service}"
+    name, logs = container.service, rosterctl("logs", container.service)
     has_just_restarted = container.restarts > 0 and host.now < container.started_at + STEADY_S
     if container.status == "restarting" or has_just_restarted:
         yield Fault(name, f"keeps crashing on {host.name}", logs)
     elif container.status == "paused":
-        yield Fault(name, f"is paused on {host.name}", f"docker unpause {container.name}")
+        yield Fault(name, f"is paused on {host.name}", docker_on(host.url, "unpause", container.name))
     elif container.health == "unhealthy":
         yield Fault(name, f"fails its HEALTHCHECK on {host.name}", logs, is_only_unhealthy=True)

@@ -8,9 +8,8 @@ from pathlib import Path
 
 import click
 
-from rosterd_ctl.console import advise_for
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import Invocation
+from rosterd_ctl.hints import Invocation, set_invocation
 from rosterd_ctl.project.checkout import Selection
 
 Command = Callable[..., None]
@@ -53,5 +52,5 @@ def chosen_project() -> Selection:
     options += (f"--file={file}" for file in selection.files)
     options += (f"--env-file={file}" for file in selection.env_files)
     options += (f"--profile={profile}" for profile in selection.profiles)
-    advise_for(Invocation(str(context.command.name), options, selection.hosts))
+    set_invocation(Invocation(str(context.command.name), options, selection.hosts))
     return selection

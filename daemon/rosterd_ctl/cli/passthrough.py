@@ -17,6 +17,7 @@ from rosterd_ctl.cluster.script import run_script
 from rosterd_ctl.commands.passthrough import calls, recordings, status
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import find_balancer, reachable
@@ -99,7 +100,7 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
             raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
         exit_code = run_script(engine, [name, *arguments], checkout.folder)
     if name == "restore" and not exit_code:
-        print_message("done: the balancer is back; `rosterctl deploy` starts each project's containers")
+        print_message(f"done: the balancer is back; {rosterctl('deploy')} starts each project's containers")
     sys.exit(exit_code)
 
 

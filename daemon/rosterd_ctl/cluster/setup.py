@@ -15,6 +15,7 @@ from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE, Need
 from rosterd_ctl.cluster.plan import Action, Member, SetupStep
 from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote import images
@@ -55,7 +56,7 @@ def setup(
         supply = own_images.build(local, supply)
         with run.locked(supply, checkout.person()) as locks:
             run.apply(supply, locks)
-    print_message("done: the hosts are ready for `rosterctl deploy`")
+    print_message(f"done: the hosts are ready for {rosterctl('deploy')}")
 
 
 def _survey(engines: Mapping[str, Engine]) -> tuple[dict[str, Host], dict[str, Member | None]]:
@@ -201,7 +202,7 @@ def _need_of(supply: Supply, step: SetupStep, image: str) -> Need:
 def _projects_to_open(targets: Targets, opened: Sequence[str]) -> set[str]:
     for name in opened:
         if name != open_projects.ALL and not NAME.fullmatch(name):
-            raise Refused(f"--open {name!r} names no project: give one name from `rosterctl status`, or '*' for all")
+            raise Refused(f"--open {name!r} names no project: give one name from {rosterctl('status')}, or '*' for all")
     return {targets.name, *opened} - {""}
 
 

@@ -11,6 +11,7 @@ from docker.errors import APIError
 from rosterd_ctl.cluster import open_projects, settings
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import run
 from rosterd_ctl.remote.engine import WITHOUT_PROXY
 from rosterd_ctl.remote.hosts import AGENT, Host
@@ -38,7 +39,7 @@ def require_no_balancer(hosts: Sequence[Host]) -> None:
 def _alive_balancers(host: Host) -> list[str]:
     unknown = Refused(
         f"the agent of {host.name} cannot tell whether a balancer is alive: "
-        f"run `rosterctl up --on {host.url or 'default'}`, and then this again"
+        f"run {rosterctl('up', '--on', host.url or 'default')}, and then this again"
     )
     try:
         has_failed, output, _ = host.engine.execute(AGENT, [*_AS_AGENT, "python", "-c", _PRINT_STATUS])
@@ -55,13 +56,13 @@ def _alive_balancers(host: Host) -> list[str]:
 def questions(host: Host, projects: Collection[str], files: settings.Files) -> Iterator[str]:
     yield (
         f"no balancer is alive, so {host.name} gets one, in the same cluster; no data moves. "
-        "With a backup and an empty host, you can run `rosterctl restore` instead"
+        f"With a backup and an empty host, you can run {rosterctl('restore')} instead"
     )
     source = f"those in {settings.LOCAL}/" if settings.MAIN in files else "the default settings, without HTTPS"
     yield f"the lost balancer's certificates, maintenance and settings are unknown: {host.name} starts with {source}"
     yield f"the sites of {open_projects.in_words(projects)} open, also if they were protected or in maintenance there"
     if open_projects.ALL not in projects:
-        yield "the sites of other projects stay closed until their own `rosterctl setup`"
+        yield f"the sites of other projects stay closed until their own {rosterctl('setup')}"
 
 
 def appoint(host: Host, files: settings.Files) -> None:

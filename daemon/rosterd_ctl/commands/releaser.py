@@ -19,6 +19,7 @@ from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
@@ -357,7 +358,7 @@ def _report(release: Release, plan: Plan, result: Result, duration_s: float) -> 
 def _summary(title: str, result: Result) -> str:
     problems = "; ".join(result.problems)
     if result.outcome.is_open:
-        return f"{title} is unfinished: {problems}. Mend that, and run `rosterctl deploy` or `rosterctl rollback`"
+        return f"{title} is unfinished: {problems}. Mend that, and run {rosterctl('deploy')} or {rosterctl('rollback')}"
     if result.outcome is Outcome.PARTIAL and result.has_passed:
         return f"only a part of {title} runs: {problems}"
     if result.outcome is Outcome.PARTIAL:

@@ -10,6 +10,7 @@ from typing import Final
 from rosterd_ctl.apply import snapshot
 from rosterd_ctl.console import confirm, ignore_interrupts, print_message, print_table
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.remote.hosts import Host, members, reachable
@@ -45,7 +46,9 @@ def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, 
         lock, copy = _find(locks, number)
         host = lock.host
         if missing := snapshot.missing_on(host, copy.sources):
-            raise Refused(f"{min(missing)} is gone from {host.name}: `rosterctl deploy --new-data` creates it anew")
+            raise Refused(
+                f"{min(missing)} is gone from {host.name}: {rosterctl('deploy', '--new-data')} creates it anew"
+            )
         users = snapshot.users_of(host, copy)
         own = [container for container in users if container.labels.get(PROJECT) == targets.project]
         label = Label(copy.site, snapshots.BEFORE_RESTORE, snapshot.last_release(own, copy.site))
@@ -61,7 +64,7 @@ def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, 
         f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}"
     )
     if not is_running:
-        print_message(f"{copy.site} is stopped: `rosterctl rollback` or `rosterctl deploy` starts it")
+        print_message(f"{copy.site} is stopped: {rosterctl('rollback')} or {rosterctl('deploy')} starts it")
 
 
 def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.ExitStack) -> list[Lock]:
@@ -71,7 +74,7 @@ def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.E
 def _find(locks: Sequence[Lock], number: int) -> tuple[Lock, Copy]:
     found = [(lock, copy) for lock in locks for copy in lock.snapshots("list") if copy.number == number]
     if not found:
-        raise Refused(f"there is no snapshot {number}: `rosterctl snapshots` lists them")
+        raise Refused(f"there is no snapshot {number}: {rosterctl('snapshots')} lists them")
     if len(found) > 1:
         choices = " or ".join(f"--on {lock.host.url}" for lock, _ in found)
         raise Refused(f"several hosts have a snapshot {number}: give {choices}")

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on
+from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning import reachability, snapshot_checks
 from rosterd_ctl.planning.definitions import Definitions, lenders
 from rosterd_ctl.planning.placement import shipped_path
@@ -73,7 +73,7 @@ def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
         if mount.source in host.missing:
             yield (
                 f"its data {mount.source} is gone from {host.name}: restore it there, or begin without it "
-                "by `rosterctl deploy --new-data`"
+                f"by {rosterctl('deploy', '--new-data')}"
             )
 
 
@@ -90,7 +90,7 @@ def renaming_obstacles(
         if shared := _routes(service.labels) & _routes(container.labels):
             yield (
                 f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
-                f"{container.name} on {there.name} first, which interrupts the site: {_removal(container, there)}"
+                f"{container.name} on {there.name} first, which interrupts the site: {_removal_command(container, there)}"
             )
     for host in definitions.placement.hosts[service.name]:
         for mount in (each for each in definitions.mounts(service, host) if each.holds_data):
@@ -101,19 +101,19 @@ def renaming_obstacles(
                 if (there.name, before.source) != (host.name, mount.source):
                     yield (
                         f"it would not get the data of {container.service}, {before.source} on {there.name}: keep "
-                        f"the name {container.service} for this deploy, or run {_removal(container, there)}"
+                        f"the name {container.service} for this deploy, or run {_removal_command(container, there)}"
                     )
                 elif container.is_running:
                     stop = docker_on(host.url, "stop", container.name)
                     yield f"it would write {mount.source} beside {container.name}: first run {stop}"
 
 
-def _removal(container: Container, host: HostState) -> str:
-    """`rm --force` would kill a database."""
+def _removal_command(container: Container, host: HostState) -> str:
+    """Return the commands that remove a container. They stop it first, since `rm --force` would kill a database."""
     remove = docker_on(host.url, "rm", container.name)
     if container.is_running:
         return f"{docker_on(host.url, 'stop', container.name)} and {remove}"
-    return remove
+    return str(remove)
 
 
 def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
@@ -125,7 +125,7 @@ def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -
             if present.source != mount.source:
                 yield (
                     f"{mount.target} is {present.source} on {host.name}, and would become {mount.source}: undo that "
-                    f"change, or copy the data and remove the container with {_removal(container, host)}"
+                    f"change, or copy the data and remove the container with {_removal_command(container, host)}"
                 )
 
 
@@ -147,7 +147,7 @@ def _taken(service: Service, host: HostState) -> Iterator[str]:
         if other.name == service.definition.get("container_name"):
             yield (
                 f"another container on {host.name} is called {other.name}: change container_name, "
-                f"or run {_removal(other, host)}"
+                f"or run {_removal_command(other, host)}"
             )
         for port in service.fixed_ports:
             if other.is_running and any(map(port.collides_with, other.ports)):
@@ -219,7 +219,7 @@ def _volumes(definitions: Definitions, service: Service, host: HostState) -> Ite
                 yield f"{host.name} lacks the external volume {name}: create it with {create}"
         elif present is not None and not _has_same_driver(volume, present):
             users = [user for user in host.containers if any(mount.source == name for mount in user.mounts.values())]
-            steps = [*(_removal(user, host) for user in users), docker_on(host.url, "volume", "rm", name)]
+            steps = [*(_removal_command(user, host) for user in users), str(docker_on(host.url, "volume", "rm", name))]
             yield (
                 f"the driver of the volume {name} has changed, which would empty it: undo that change, "
                 f"or remove the volume on {host.name} if it has no data, with {', then '.join(steps)}"

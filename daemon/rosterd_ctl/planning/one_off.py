@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.checks import require_data
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import placement_on
@@ -20,14 +21,13 @@ _OF_REPLICA: Final = ("ports", "restart", "scale", "hostname", "mac_address", "p
 """Docker's DNS answers for a host name too."""
 _OF_DEPLOYED_REPLICA: Final = ("replicas", "restart_policy")
 _OF_ENDPOINT: Final = ("aliases", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
-_NOTHING_RUNS: Final = "no release of this project runs on these hosts: `rosterctl deploy` starts one"
 
 Located = tuple[HostState, Container]
 
 
 def require_known(service: str, known: Collection[str]) -> None:
     if not known:
-        raise Refused(_NOTHING_RUNS)
+        raise _nothing_runs()
     if service not in known:
         raise Refused(f"the released project has no service {service}: name one of {', '.join(sorted(known))}")
 
@@ -38,15 +38,15 @@ def require_known(service: str, known: Collection[str]) -> None:
 def enterable(service: str, hosts: Sequence[HostState], history: History, urls: Collection[str]) -> list[Located]:
     """Return a service's running containers in the order of `ps`. `urls` are those of `--on`. Raises Refused."""
     if not any(host.containers for host in hosts):
-        raise Refused(_NOTHING_RUNS)
+        raise _nothing_runs()
     require_known(service, {*history.services, *(container.service for host in hosts for container in host.containers)})
     running = [(host, container) for host in hosts for container in host.of(service) if container.status == "running"]
     if not running:
         is_data = service in history.services and history.services[service].kind is Kind.DATA
         other_way = (
-            f"`rosterctl restart {service}` starts it" if is_data else f"`rosterctl run {service} sh` needs none"
+            f"{rosterctl('restart', service)} starts it" if is_data else f"{rosterctl('run', service, 'sh')} needs none"
         )
-        raise Refused(f"{service} has no running container: see `rosterctl ps`; {other_way}")
+        raise Refused(f"{service} has no running container: see {rosterctl('ps')}; {other_way}")
     allowed = _among([host for host, _ in running], urls, service)
     found = [(host, container) for host, container in running if host in allowed]
     return sorted(found, key=lambda located: (located[0].name, located[1].name))
@@ -121,7 +121,9 @@ class OneOff:
     def _container_of(self, other: str) -> str:
         if present := self.host.present(other):
             return present[0].name
-        raise Refused(f"{self.service.name} needs a container of {other} on {self.host.name}: run `rosterctl deploy`")
+        raise Refused(
+            f"{self.service.name} needs a container of {other} on {self.host.name}: run {rosterctl('deploy')}"
+        )
 
 
 def one_off(
@@ -130,14 +132,16 @@ def one_off(
     """Raises Refused."""
     project = history.current
     if project is None or not any(host.containers for host in hosts):
-        raise Refused(_NOTHING_RUNS)
+        raise _nothing_runs()
     refuse_partly_down(hosts, history)
     require_known(name, project.services)
     service = project.services[name]
     if service.kind is Kind.DATA:
-        raise Refused(f"{name} has data, which a second container could damage: use `rosterctl exec {name} COMMAND`")
+        raise Refused(
+            f"{name} has data, which a second container could damage: use {rosterctl('exec', name, 'COMMAND')}"
+        )
     if not (has_command or service.kind is Kind.MIGRATION or history.is_job(name)):
-        raise Refused(f"this would start a second {name}: give a command, as in `rosterctl run {name} sh`")
+        raise Refused(f"this would start a second {name}: give a command, as in {rosterctl('run', name, 'sh')}")
     names = {other: _host_names(other, history) for other in project.services}
     definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
     placed = definitions.placement.hosts[name]
@@ -166,3 +170,7 @@ def _host_names(service: str, history: History) -> Sequence[str]:
 
 def _without(document: Document, keys: Collection[str]) -> Document:
     return {key: value for key, value in document.items() if key not in keys}
+
+
+def _nothing_runs() -> Refused:
+    return Refused(f"no release of this project runs on these hosts: {rosterctl('deploy')} starts one")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on
+from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
@@ -125,7 +125,7 @@ def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]
     if left := sorted(names - {host.name for host in allowed}):
         raise Refused(
             f"{service.name} has its data on {left[0]}, and would lose it: keep that host in x-rosterd.hosts. To move "
-            "the service, run `rosterctl down`, copy its data, and name the new host in its own x-rosterd.hosts. "
+            f"the service, run {rosterctl('down')}, copy its data, and name the new host in its own x-rosterd.hosts. "
             f"If {left[0]} is lost, wait for it, or name the new host there and load the data from a backup"
         )
 
@@ -181,7 +181,7 @@ def _paths(
         if paths.setdefault(mount.source, path) != path:
             raise Refused(
                 f"{mount.source} is {paths[mount.source]} on {host.name}, but {container} uses {path}. To return "
-                f"to the first, run {docker_on(host.url, 'rm', '--force', container)}, and then `rosterctl deploy`. "
+                f"to the first, run {docker_on(host.url, 'rm', '--force', container)}, and then {rosterctl('deploy')}. "
                 "To keep the second, write it into the Compose file as an absolute path"
             )
     for mount in sorted(relative, key=lambda each: each.source):

@@ -9,6 +9,7 @@ from enum import Enum
 from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import checks, notes
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
@@ -365,7 +366,7 @@ class Planner:
         is_protected = service.kind is Kind.DATA and service.name not in self._request.named
         if is_protected and any(host.of(service.name) for host in self._hosts):
             if not all(host.of(service.name) for host in self._placed[service.name]):
-                raise Refused(f"{service.name} has data, and new hosts: run `rosterctl deploy {service.name}` first")
+                raise Refused(f"{service.name} has data, and new hosts: run {rosterctl('deploy', service.name)} first")
             return Action.RESUME
         if not any(host.running(service.name) for host in self._hosts):
             return Action.START
@@ -383,7 +384,7 @@ class Planner:
             yield from checks.missing_data(self._definitions.mounts(service, host), host)
             has_other_image = host.data_images.get(service.name) not in (None, service.image.fingerprint)
             if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
-                yield f"it is gone, and another image has run on its data: run `rosterctl deploy {service.name}`"
+                yield f"it is gone, and another image has run on its data: run {rosterctl('deploy', service.name)}"
 
     def _refuse_obstacles(self, steps: Sequence[Step]) -> None:
         created = _created_by(steps)
@@ -428,7 +429,7 @@ class Planner:
             return "left alone by a rollback"
         if self._is_current(service):
             return "unchanged"
-        return f"differs, and stays as it is: `rosterctl deploy {service.name}` applies the change"
+        return f"differs, and stays as it is: {rosterctl('deploy', service.name)} applies the change"
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         yield from drift(self._hosts, self._history)

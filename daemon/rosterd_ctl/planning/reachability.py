@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import Kind, Project, Service
@@ -73,5 +74,5 @@ def _remedy_of_ports(definitions: Definitions, other: Service, started: Collecti
     if other.renumbers_ports:
         return f"let {other.name} listen on the port that it publishes, and write that number on both sides"
     if other.name not in started and not any(port.listens_at(there.address) for port in applied):
-        return f"run `rosterctl deploy {other.name}` first, which restarts it with its published port"
+        return f"run {rosterctl('deploy', other.name)} first, which restarts it with its published port"
     return ""

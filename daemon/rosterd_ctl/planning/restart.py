@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import Placement, placement_on
@@ -22,9 +23,9 @@ def restart_request(
     """Return a request that names all that is restarted. Raises Refused."""
     project = history.current
     if project is None:
-        raise Refused("the project has no kept release on these hosts: run `rosterctl deploy`")
+        raise Refused(f"the project has no kept release on these hosts: run {rosterctl('deploy')}")
     if not any(host.containers for host in hosts):  # a nightly restart must not undo `rosterctl down`
-        raise Refused(f"{project.name} has no containers: `rosterctl deploy` starts it")
+        raise Refused(f"{project.name} has no containers: {rosterctl('deploy')} starts it")
     refuse_partly_down(hosts, history)
     for name in named:
         _require_restartable(name, project, history)
@@ -43,7 +44,7 @@ def _require_restartable(name: str, project: Project, history: History) -> None:
         known = ", ".join(project.services)
         raise Refused(f"release {history.live_releases[-1].number} has no service {name}: name one of {known}")
     if project.services[name].kind is Kind.MIGRATION or history.is_job(name):
-        raise Refused(f"{name} runs once, and a restart never repeats that: to run it again, `rosterctl run {name}`")
+        raise Refused(f"{name} runs once, and a restart never repeats that: to run it again, {rosterctl('run', name)}")
 
 
 def _is_usual(service: Service, hosts: Sequence[HostState], history: History) -> bool:
@@ -96,7 +97,7 @@ class RestartPlanner(Planner):
     def _action(self, service: Service) -> Action:
         hosts, is_data = self._placed[service.name], service.kind is Kind.DATA
         if not hosts or (is_data and not all(host.of(service.name) for host in hosts)):
-            raise Refused(f"the container of {service.name} is gone: run `rosterctl deploy {service.name}`")
+            raise Refused(f"the container of {service.name} is gone: run {rosterctl('deploy', service.name)}")
         return Action.RESTART if is_data else super()._action(service)
 
     def _why_left(self, service: Service) -> str:

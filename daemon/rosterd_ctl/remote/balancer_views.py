@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
@@ -125,7 +126,7 @@ def _problems(status: Document, member: Document, rows: Sequence[tuple[Document,
         yield from (error["reason"] for error in errors if name in error["members"])
     yield from (barred["reason"] for barred in status["barred"] if barred["server"] == name)
     if not rows:
-        yield f"no service has it as a server: see `rosterctl explain {member['node']}`"
+        yield f"no service has it as a server: see {rosterctl('explain', member['node'])}"
     for service, row in rows:
         yield from _problems_in(service, row, tags)
 

@@ -22,6 +22,7 @@ from docker.utils import decode_json_header
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, connect
@@ -196,7 +197,7 @@ def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
     engines = connect_all(urls, stack)
     for url, host in zip(urls, in_parallel(lambda url: member_at(url, engines[url]), urls), strict=True):
         if host is None:
-            raise Refused(f"{url or 'this machine'} is in no cluster: run `rosterctl setup`")
+            raise Refused(f"{url or 'this machine'} is in no cluster: run {rosterctl('setup')}")
         if host.name in hosts:
             raise Refused(f"{hosts[host.name].url} and {url} are both the host {host.name}: write it in one way")
         hosts[host.name] = host
@@ -224,11 +225,11 @@ def find_balancer(hosts: Sequence[Host]) -> Host:
         if container and container["State"]["Running"]:
             return host
     if stopped := [host.name for host in hosts if host.settings]:
-        raise Refused(f"the balancer on {stopped[0]} does not run: `rosterctl setup` starts it")
+        raise Refused(f"the balancer on {stopped[0]} does not run: {rosterctl('setup')} starts it")
     names = ", ".join(host.name for host in hosts)
     raise Refused(
         f"no balancer runs on {names}. If its host is lost, leave that host out of x-rosterd, and run "
-        "`rosterctl setup`, which offers a new balancer. Otherwise name its host in x-rosterd.balancers"
+        f"{rosterctl('setup')}, which offers a new balancer. Otherwise name its host in x-rosterd.balancers"
     )
 
 

@@ -16,6 +16,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.conversation import Conversation
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import lock_name, project_folder
@@ -77,7 +78,7 @@ class Lock:
     def snapshots(self, action: str, **order: object) -> list[Copy]:
         """Have the copier carry out an order, and return the snapshots that exist afterwards, the newest last."""
         if not self.keeps_ledger:
-            raise Refused(f"rosterd on {self.host.name} is too old for snapshots: run `rosterctl setup`")
+            raise Refused(f"rosterd on {self.host.name} is too old for snapshots: run {rosterctl('setup')}")
         with self._speaking:
             self.send(snapshot={"action": action, **order})
             if error := self._result["error"]:
@@ -113,7 +114,7 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
         if complaint := lock.await_answer():
             raise _refusal(host, name, run, complaint)
         if not lock.keeps_ledger:
-            print_message(f"warning: rosterd on {host.name} is too old to record volumes: run `rosterctl setup`")
+            print_message(f"warning: rosterd on {host.name} is too old to record volumes: run {rosterctl('setup')}")
         try:
             threading.Thread(target=lock.show_life, args=(is_over,), daemon=True).start()
             with _log_keeper(lock, project) as keep_log:
@@ -177,5 +178,5 @@ def _refusal(host: Host, name: str, run: str, complaint: str) -> Refused:
         if container:
             host.engine.api.remove_container(container["Id"], force=True)
         if host.engine.read(AGENT, GUARD_IN_IMAGE) is None:
-            return Refused(f"rosterd on {host.name} is older than rosterctl: run `rosterctl setup`")
+            return Refused(f"rosterd on {host.name} is older than rosterctl: run {rosterctl('setup')}")
     return Refused(f"cannot take the lock on {host.name}: {complaint}")

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import run
 
 ENGINE_SOCKET: Final = "/var/run/docker.sock"
@@ -35,7 +36,7 @@ _SSH_HAS_FAILED: Final = 255
 
 _IF_LOST: Final = (
     "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
-    "If it had the only balancer, `rosterctl setup` then offers one to another host"
+    f"If it had the only balancer, {rosterctl('setup')} then offers one to another host"
 )
 # The connection to a jump host stays in the terminal's process group, and the undo after Ctrl-C needs it.
 _DEAF_TO_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")

@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on
+from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.state.history import History
-
-PARTLY_DOWN: Final = (
-    "the project is partly down: `rosterctl down` removes the rest, and `rosterctl deploy` then starts it again"
-)
 
 
 def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
@@ -23,7 +18,7 @@ def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str]
         yield from _misplaced_data(host)
     differences = list(_differences(hosts, history, skipped))
     if differences and _was_taken_down(hosts, history):
-        yield PARTLY_DOWN  # the remedy of each difference would start the project
+        yield describe_partly_down()  # the remedy of each difference would start the project
     else:
         yield from differences
 
@@ -35,7 +30,7 @@ def is_down(hosts: Sequence[HostState], history: History) -> bool:
 def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
     """A nightly restart or job must not bring back a part of what `down` was to remove."""
     if _was_taken_down(hosts, history):
-        raise Refused(PARTLY_DOWN)
+        raise Refused(describe_partly_down())
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
@@ -47,7 +42,8 @@ def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
 
 def _differences(hosts: Sequence[HostState], history: History, skipped: Collection[str]) -> Iterator[str]:
     if release := history.unfinished:
-        yield f"release {release.number} by {release.person} is unfinished: if its run has died, run `rosterctl deploy`"
+        remedy = f"if its run has died, run {rosterctl('deploy')}"
+        yield f"release {release.number} by {release.person} is unfinished: {remedy}"
     elif history.current:
         for name, service in history.current.services.items():
             if service.kind is not Kind.MIGRATION and name not in skipped:
@@ -55,9 +51,15 @@ def _differences(hosts: Sequence[HostState], history: History, skipped: Collecti
                 yield from _of_running(name, hosts, history)
 
 
+def describe_partly_down() -> str:
+    """Return the problem of a project whose `down` has not reached all hosts."""
+    down, deploy = rosterctl("down"), rosterctl("deploy")
+    return f"the project is partly down: {down} removes the rest, and {deploy} then starts it again"
+
+
 def describe_retired(container: Container, host: str) -> str:
     state = "still runs" if container.is_running else "is left of"
-    return f"{container.name} on {host} {state} {container.origin}, and is retired: `rosterctl deploy` removes it"
+    return f"{container.name} on {host} {state} {container.origin}, and is retired: {rosterctl('deploy')} removes it"
 
 
 def _misplaced_data(host: HostState) -> Iterator[str]:
@@ -65,7 +67,8 @@ def _misplaced_data(host: HostState) -> Iterator[str]:
         for target, recorded in host.misplaced(container).items():
             yield (
                 f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
-                f"{recorded}: run {docker_on(host.url, 'rm', '--force', container.name)}, and then `rosterctl deploy`"
+                f"{recorded}: run {docker_on(host.url, 'rm', '--force', container.name)}, "
+                f"and then {rosterctl('deploy')}"
             )
 
 
@@ -77,11 +80,11 @@ def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iter
         if expected.isdisjoint(reached):
             return
     if not serving and any(host.of(service) for host in hosts):
-        yield f"{service} is not running: `rosterctl restart {service}` starts it"
+        yield f"{service} is not running: {rosterctl('restart', service)} starts it"
     elif not serving:
-        yield f"{service} is not running: `rosterctl deploy` starts it"
+        yield f"{service} is not running: {rosterctl('deploy')} starts it"
     elif lacking := sorted((expected & reached) - serving):
-        yield f"{service} is not running on {', '.join(lacking)}: `rosterctl deploy` starts it"
+        yield f"{service} is not running on {', '.join(lacking)}: {rosterctl('deploy')} starts it"
 
 
 def _of_running(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
@@ -90,8 +93,8 @@ def _of_running(service: str, hosts: Sequence[HostState], history: History) -> I
         for container in host.running(service):
             where = f"{container.name} on {host.name}"
             if container.status != "running":
-                yield f"{where} is {container.status}: see `rosterctl logs {service}`"
+                yield f"{where} is {container.status}: see {rosterctl('logs', service)}"
             elif container.health == "unhealthy":
-                yield f"{where} is unhealthy: see `rosterctl logs {service}`"
+                yield f"{where} is unhealthy: see {rosterctl('logs', service)}"
             if last_start and container.release != last_start.number:
-                yield f"{where} is not of release {history.live_releases[-1].number}: `rosterctl deploy` replaces it"
+                yield f"{where} is not of release {history.live_releases[-1].number}: {rosterctl('deploy')} replaces it"

@@ -25,6 +25,7 @@ from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceTyp
 from rosterd_ctl.commands.down.sites import Sites
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout
 from rosterd_ctl.project.model import Kind
@@ -57,7 +58,7 @@ def take_down(checkout: Checkout, options: Options) -> None:
         if options.deletes_data and found.gaps():
             raise Refused(
                 f"--volumes needs every host, but {'; '.join(found.gaps())}\n"
-                "If a host is lost for good, take it out of x-rosterd, and run `rosterctl deploy` first"
+                f"If a host is lost for good, take it out of x-rosterd, and run {rosterctl('deploy')} first"
             )
         _Removal(targets.project, checkout.person(), found, options, stack).run()
 
@@ -123,7 +124,7 @@ class _Removal:
         if self._waves:
             raise Refused(
                 f"rosterctl has never released {self._project}, and does not know its data: "
-                "stop it in the way that it was started, or run `rosterctl deploy` first"
+                f"stop it in the way that it was started, or run {rosterctl('deploy')} first"
             )
         if gaps := self._found.gaps():
             raise Refused("; ".join(gaps))
@@ -167,7 +168,7 @@ class _Removal:
         first, *others = sorted(self._hosts)
         locks = [lock(first), *in_parallel(lock, others)]
         if old := [lock.host.name for lock in locks if not lock.keeps_ledger]:
-            raise Refused(f"rosterd on {old[0]} is too old to remember where the data is: run `rosterctl setup`")
+            raise Refused(f"rosterd on {old[0]} is too old to remember where the data is: run {rosterctl('setup')}")
         history, agreed = self._seen.history, set(self._to_delete)
         self._read(survey(self._found.hosts, self._project))
         if self._seen.history != history or not agreed.issuperset(self._to_delete):
@@ -255,7 +256,7 @@ class _Removal:
     def _report(self) -> None:
         if not self._options.deletes_data:
             print_message(
-                f"done: {self._project} is down; its data and history stay, and `rosterctl deploy` starts it again"
+                f"done: {self._project} is down; its data and history stay, and {rosterctl('deploy')} starts it again"
             )
         elif kept := sorted({belonging.name for belonging in self._belongings if belonging.keep_reason}):
             print_message(f"done: {self._project} is deleted, except for {', '.join(kept)}")

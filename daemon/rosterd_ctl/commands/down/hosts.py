@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.hosts import Host, find_balancer
 from rosterd_ctl.state.survey import Reach, former_host, survey
@@ -30,7 +31,7 @@ class ProjectHosts:
         if self._add(self.served.alive_hosts):
             self.served = serving(self.hosts, project)
         if not self.served.balancers:
-            raise Refused(f"no balancer responds ({min(self.served.silent.values())}): see `rosterctl status`")
+            raise Refused(f"no balancer responds ({min(self.served.silent.values())}): see {rosterctl('status')}")
         for name in self._untried():
             print_message(f"warning: {name} has left the project and does not respond: what it still has stays there")
 

@@ -10,6 +10,7 @@ from typing import Final
 from rosterd_ctl.commands.down.presence import Presence
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.remote.balancer import read_view
 from rosterd_ctl.remote.hosts import BALANCER, Host
@@ -71,7 +72,7 @@ class Sites:
                 if complaints.get(name) != "":  # the status lags behind a success
                     complaints[name] = self._tell("forget", name)
             time.sleep(POLL_S)
-        return [*remains, *(f"`rosterctl forget {name}` says: {text}" for name, text in complaints.items() if text)]
+        return [*remains, *(f"{rosterctl('forget', name)} says: {text}" for name, text in complaints.items() if text)]
 
     def _tell(self, command: str, *arguments: str) -> str:
         """Return the output of a command that has failed."""

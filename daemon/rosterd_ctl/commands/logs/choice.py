@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import History, Release
 
@@ -49,7 +50,7 @@ class Choice:
 
     def require_release(self, history: History) -> None:
         if self.release and self.release > len(history.releases):
-            raise Refused(f"there is no release {self.release}: `rosterctl history` lists the releases")
+            raise Refused(f"there is no release {self.release}: {rosterctl('history')} lists the releases")
 
     def gaps(self, lives: Sequence[Life], history: History) -> Iterator[tuple[str, list[int]]]:
         """Yield each service with the releases whose log is asked for, but is on no host."""

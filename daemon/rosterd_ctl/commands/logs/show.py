@@ -18,6 +18,7 @@ from rosterd_ctl.commands.logs.live import LiveLog
 from rosterd_ctl.commands.logs.times import format_timestamp
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, reachable
 from rosterd_ctl.remote.running import ROOT, Container, parse_container
@@ -107,9 +108,9 @@ def _require_services(lives: Sequence[Life], targets: Targets, choice: Choice) -
     if choice.release:
         raise Refused(
             f"these hosts have no log of {missing} for release {choice.release}: it did not run in that release, "
-            "or its log is not kept. `rosterctl history` lists the releases"
+            f"or its log is not kept. {rosterctl('history')} lists the releases"
         )
-    remedy = "`rosterctl ps` lists the containers"
+    remedy = f"{rosterctl('ps')} lists the containers"
     if not choice.looks_back:
         remedy += ", and --since includes the logs of removed ones"
     raise Refused(f"{missing} has no container on these hosts: {remedy}")

@@ -12,6 +12,7 @@ from typing import Final
 from rosterd_ctl.commands.passthrough import calls
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.hosts import BALANCER, Host
 
 _PRIVATE: Final = 0o600
@@ -23,16 +24,15 @@ def record(balancer: Host, arguments: Sequence[str], file: Path | None) -> int:
         exit_code = calls.attached(balancer, ["record", *arguments])
         if "-" not in arguments:
             print_message(
-                "note: FILE is in the balancer's container; for this machine, `rosterctl record --save recording.jsonl`"
+                "note: FILE is in the balancer's container; "
+                f"for this machine, {rosterctl('record', '--save', 'recording.jsonl')}"
             )
         return exit_code
     done = calls.captured(balancer, ["record", "-", *arguments])
     sys.stderr.write(done.stderr)
     if done.returncode == 0:
         _write_privately(file, done.stdout)
-        print_message(
-            f"done: saved the decisions of {balancer.name}; `rosterctl replay {shlex.quote(str(file))}` repeats them"
-        )
+        print_message(f"done: saved the decisions of {balancer.name}; {rosterctl('replay', str(file))} repeats them")
     return done.returncode
 
 

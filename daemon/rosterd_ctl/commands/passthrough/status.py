@@ -13,14 +13,14 @@ import click
 from rosterd_ctl.cluster.settings import localized
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
-from rosterd_ctl.console import complete_hints, print_message, printable
+from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_background
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host, find_balancer, members, reachable
 from rosterd_ctl.remote.running import lock_name
-from rosterd_ctl.state.drift import PARTLY_DOWN, describe_retired, drift, is_down
+from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
 from rosterd_ctl.state.survey import retired_on, returned_hosts, survey
 
 
@@ -95,14 +95,12 @@ def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: c
     if lock_name(project) in running:
         return replace(found, is_being_released=True)
     problems = list(drift(seen.states, seen.history))
-    if PARTLY_DOWN not in problems:  # otherwise `down` removes the retired containers
+    if describe_partly_down() not in problems:  # otherwise `down` removes the retired containers
         hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
         problems += (
             describe_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger)
         )
-    return replace(
-        found, problems=list(map(complete_hints, problems)), is_down_where_seen=is_down(seen.states, seen.history)
-    )
+    return replace(found, problems=problems, is_down_where_seen=is_down(seen.states, seen.history))
 
 
 def _exit_code_of(error: Exception) -> int:
