@@ -9,17 +9,17 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from rosterd_ctl.apply.converge import GRACE_S, POLL_S, Result
+from rosterd_ctl.apply.converge import GRACE_S, POLL_S
 from rosterd_ctl.apply.desired import assumed_attempt, running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import running_migrations
 from rosterd_ctl.apply.recovery import recover
+from rosterd_ctl.apply.report import report_recovery, report_release
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
@@ -153,7 +153,7 @@ class Releaser:
             records.begin(release, plan.definitions.placement.layout)
             documents = {state.name: plan.definitions.document(state, release.number) for state in states}
             result = Rollout(self._run, records, self.artifacts, documents).carry_out(plan)
-        _report(release, plan, result, time.monotonic() - self._began_at)
+        report_release(release, plan, result, time.monotonic() - self._began_at)
 
     # --- the hosts -------------------------------------------------------------------------------------------------
 
@@ -246,10 +246,7 @@ class Releaser:
         if records.ledger.attempt.release != records.release.number:
             records.ledger = replace(records.ledger, attempt=assumed_attempt(history, self.seen.states))
         result = recover(self._run, records, self.artifacts)
-        summary = _summary(f"release {records.release.number}", result)
-        if result.outcome.is_open:
-            raise CtlError(summary)
-        print_message(summary)
+        report_recovery(records.release, result)
         self._survey()
         return records.release
 
@@ -332,37 +329,3 @@ class Releaser:
             removed=tuple(plan.removed),
             hosts={step.service.name: tuple(step.replicas) for step in plan.all_steps},
         )
-
-
-def _report(release: Release, plan: Plan, result: Result, duration_s: float) -> None:
-    title = f"release {release.number} of {plan.result.name}"
-    if release.is_restart:
-        title += " (a restart)"
-    if result.outcome is Outcome.KEPT:
-        for problem in result.problems:
-            print_message(f"warning: {problem}")
-        for site in plan.result.services_of_kind(Kind.SITE):
-            if result.observed and (urls := result.observed.serving.urls_of(site.name)):
-                print_message(f"{site.name}: {' '.join(urls)}")
-            if result.observed and (cause := result.observed.serving.closed_reason(site.name)):
-                print_message(f"note: {site.name}: {cause}")
-        without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
-        print_message(f"done: {title}{without} in {duration_s:.0f} s")
-        return
-    summary = _summary(title, result)
-    if not result.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):
-        summary += "; what a migration has changed stays"
-    raise CtlError(summary)
-
-
-def _summary(title: str, result: Result) -> str:
-    problems = "; ".join(result.problems)
-    if result.outcome.is_open:
-        return f"{title} is unfinished: {problems}. Mend that, and run {rosterctl('deploy')} or {rosterctl('rollback')}"
-    if result.outcome is Outcome.PARTIAL and result.has_passed:
-        return f"only a part of {title} runs: {problems}"
-    if result.outcome is Outcome.PARTIAL:
-        return f"{title} has failed, and the version before is not back in full: {problems}"
-    if problems:
-        return f"{title} is {result.outcome}, but {problems}"
-    return f"{title} is {result.outcome}"
