@@ -11,7 +11,7 @@ from docker.errors import APIError, NotFound
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import PROJECT
-from rosterd_node.registrar.swap import Swap, remove, stop
+from rosterd_node.lock.swap import Swap, remove, stop
 from tests.simulation.releases.docker import archive_of
 
 

@@ -17,7 +17,7 @@ from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 from rosterd_ctl.state.history import History
-from rosterd_node.registrar.swap import stop
+from rosterd_node.lock.swap import stop
 
 POLL_S: Final = 0.5
 RELOAD_NGINX: Final = ("sh", "-c", "kill -HUP $(grep -ls '^nginx: master' /proc/[0-9]*/cmdline | cut -d/ -f3)")

@@ -20,7 +20,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, parse_container
-from rosterd_node.registrar.swap import Swap, stop
+from rosterd_node.lock.swap import Swap, stop
 
 MAX_RETRIES: Final = 8
 """With `restart: on-failure`, Docker would repeat a migration for ever."""

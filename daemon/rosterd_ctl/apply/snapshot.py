@@ -22,8 +22,8 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.running import ONE_OFF, Container, parse_container, parse_neighbour
 from rosterd_ctl.state.records import Records
-from rosterd_node.registrar.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
-from rosterd_node.registrar.swap import Swap
+from rosterd_node.lock.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
+from rosterd_node.lock.swap import Swap
 
 
 class SiteSnapshot:

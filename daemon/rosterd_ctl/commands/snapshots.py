@@ -16,9 +16,9 @@ from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.remote.hosts import Host, members, reachable
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.running import PROJECT, Container
-from rosterd_node.registrar import snapshots
-from rosterd_node.registrar.snapshots import Copy, Label
-from rosterd_node.registrar.swap import Swap
+from rosterd_node.lock import snapshots
+from rosterd_node.lock.snapshots import Copy, Label
+from rosterd_node.lock.swap import Swap
 
 _REASONS: Final = {
     snapshots.BEFORE_RELEASE: "before a release",

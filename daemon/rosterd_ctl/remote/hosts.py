@@ -35,7 +35,7 @@ from rosterd_ctl.remote.running import (
     parse_container,
 )
 from rosterd_node.hosts import config
-from rosterd_node.registrar import swap
+from rosterd_node.lock import swap
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"

@@ -1,4 +1,4 @@
-"""A project's lock on one host. It is the container of `rosterd_node.registrar.guard`, which has the protocol."""
+"""A project's lock on one host. It is the container of `rosterd_node.lock.warden`, which has the protocol."""
 
 from __future__ import annotations
 
@@ -21,13 +21,16 @@ from rosterd_ctl.remote.conversation import Conversation
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import lock_name, project_folder
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
-from rosterd_node.registrar import guard, log_keeper
-from rosterd_node.registrar.snapshots import FOLDER, RESTORING, Copy
-from rosterd_node.registrar.swap import Swap
+from rosterd_node.lock import log_keeper, warden
+from rosterd_node.lock.protocol import HISTORY
+from rosterd_node.lock.snapshots import FOLDER, RESTORING, Copy
+from rosterd_node.lock.swap import Swap
 
 OWNER: Final = "org.rosterd.owner"
 RUN: Final = "org.rosterd.run"
-GUARD_IN_IMAGE: Final = "/opt/rosterd/daemon/rosterd_node/registrar/guard.py"
+WARDEN_MODULE: Final = "rosterd_node.registrar.guard"
+"""The name that hosts of every release have."""
+WARDEN_IN_IMAGE: Final = "/opt/rosterd/daemon/rosterd_node/registrar/guard.py"
 SIGN_OF_LIFE_S: Final = 2.0
 FREED_WITHIN_S: Final = 10.0
 """The guard of a run that has just ended may still be at work."""
@@ -56,9 +59,9 @@ class Lock:
     def await_answer(self) -> str:
         """Return nothing, or the last words of a guard that has ended."""
         while line := self._conversation.receive():
-            if line.strip() == guard.OK.encode():
+            if line.strip() == warden.OK.encode():
                 return ""
-            if line.strip() == guard.KEEPS_LEDGER.encode():
+            if line.strip() == warden.KEEPS_LEDGER.encode():
                 self.keeps_ledger = True
             elif line.startswith(b"{") and line.endswith(b"\n"):
                 self._result = json.loads(line)
@@ -108,7 +111,7 @@ def locked(host: Host, project: str, person: str) -> Iterator[Lock]:
         f"--volume={ENGINE_SOCKET}:{ENGINE_SOCKET}",
         f"--volume={folder}:{folder}",
     ]
-    command += ["--stop-signal=KILL", "--entrypoint=python", host.image, "-m", guard.__name__, folder]
+    command += ["--stop-signal=KILL", "--entrypoint=python", host.image, "-m", WARDEN_MODULE, folder]
     with contextlib.closing(host.engine.run_attached(command, FREED_WITHIN_S)) as conversation:
         lock, is_over = Lock(host, conversation), threading.Event()
         if complaint := lock.await_answer():
@@ -138,7 +141,7 @@ def _log_keeper(lock: Lock, project: str) -> Iterator[Callable[[str], None]]:
             keeper.receive()
 
     speaking = threading.Lock()
-    command = ["python", "-c", inspect.getsource(log_keeper), f"{project_folder(project)}/{guard.HISTORY}"]
+    command = ["python", "-c", inspect.getsource(log_keeper), f"{project_folder(project)}/{HISTORY}"]
     with contextlib.closing(lock.host.engine.converse(lock_name(project), command)) as keeper:
         yield keep_log
         keep_log("")  # returns when the keeper has finished
@@ -157,7 +160,7 @@ def _await_free(host: Host, name: str, project: str) -> None:
         elif container["State"]["Running"]:
             raise Refused(
                 f"{project} is being released by {container['Config']['Labels'].get(OWNER)}: wait for the end. "
-                f"A run that has died loses its lock within {guard.SILENCE_S:g} s"
+                f"A run that has died loses its lock within {warden.SILENCE_S:g} s"
             )
         else:  # its run has died between creating and starting it
             host.engine.api.remove_container(container["Id"])
@@ -177,6 +180,6 @@ def _refusal(host: Host, name: str, run: str, complaint: str) -> Refused:
     with contextlib.suppress(APIError):
         if container:
             host.engine.api.remove_container(container["Id"], force=True)
-        if host.engine.read(AGENT, GUARD_IN_IMAGE) is None:
+        if host.engine.read(AGENT, WARDEN_IN_IMAGE) is None:
             return Refused(f"rosterd on {host.name} is older than rosterctl: run {rosterctl('setup')}")
     return Refused(f"cannot take the lock on {host.name}: {complaint}")

@@ -27,7 +27,7 @@ from rosterd_ctl.remote.running import (
 from rosterd_ctl.state.history import History, newest
 from rosterd_ctl.state.history_format import parse_history
 from rosterd_ctl.state.ledger import Ledger, merged, parse_ledger
-from rosterd_node.registrar.guard import HISTORY, LEDGER
+from rosterd_node.lock.protocol import HISTORY, LEDGER
 
 Reach = Callable[[Sequence[str]], list[Host]]
 """Connects to the members at these URLs. Raises Refused."""

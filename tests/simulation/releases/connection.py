@@ -9,7 +9,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
-from rosterd_node.registrar import guard
+from rosterd_node.lock import warden
 from tests.simulation.releases.docker import Docker
 from tests.simulation.releases.scheduler import Process, Queue
 
@@ -49,7 +49,7 @@ class Machine:
 
     def run_guard(self, arguments, pipe):
         def program():
-            guard.keep_watch(self.docker, folder, self.docker.root / container.id, pipe.lines(), pipe)
+            warden.keep_watch(self.docker, folder, self.docker.root / container.id, pipe.lines(), pipe)
             self.docker.remove_container(container.id, force=True)
             del self._guards[container]
             pipe.has_ended = True

@@ -22,7 +22,7 @@ from rosterd_ctl.remote.running import project_folder
 from rosterd_ctl.state.history import History, newest
 from rosterd_ctl.state.history_format import parse_history
 from rosterd_node.deploy_protocol import Judging
-from rosterd_node.registrar.guard import HISTORY
+from rosterd_node.lock.protocol import HISTORY
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link, Machine
 from tests.simulation.releases.docker import Behaviour

@@ -19,8 +19,8 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import project_folder
-from rosterd_node.registrar import log_keeper
-from rosterd_node.registrar.log_keeper import KeptLog, end_of, worth_keeping
+from rosterd_node.lock import log_keeper
+from rosterd_node.lock.log_keeper import KeptLog, end_of, worth_keeping
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World

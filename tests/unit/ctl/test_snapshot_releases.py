@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
-from rosterd_node.registrar import copier, guard
-from rosterd_node.registrar.snapshots import FOLDER, RESTORING
+from rosterd_node.lock import copier, warden
+from rosterd_node.lock.snapshots import FOLDER, RESTORING
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.docker import Behaviour, Docker
 from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World
@@ -143,7 +143,7 @@ def test_a_guard_starts_nothing_until_the_data_is_whole(world, tmp_path):
     (docker.path_of("shop_uploads") / "half").touch()
 
     def boot():
-        guard.keep_watch(docker, docker.path_of(project_folder(PROJECT)), swaps, (), None)
+        warden.keep_watch(docker, docker.path_of(project_folder(PROJECT)), swaps, (), None)
 
     with pytest.raises(copier.HalfRestored, match=reader.name):
         boot()

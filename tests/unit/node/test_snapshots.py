@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rosterd_node.registrar.snapshots import (
+from rosterd_node.lock.snapshots import (
     BEFORE_RELEASE,
     BEFORE_RESTORE,
     OF_FAILED_RELEASE,

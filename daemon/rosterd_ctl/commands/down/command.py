@@ -38,7 +38,7 @@ from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey, survey
 from rosterd_ctl.transfer.artifacts import Artifacts
-from rosterd_node.registrar.swap import remove
+from rosterd_node.lock.swap import remove
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from rosterd_ctl.remote.running import ROOT, HostState, parse_neighbour, project
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.survey import read_records
 from rosterd_ctl.transfer.artifacts import SENT_IMAGES, tagged_on
-from rosterd_node.registrar.guard import HISTORY, LEDGER
+from rosterd_node.lock.protocol import HISTORY, LEDGER
 
 _RECORDS: Final = (LEDGER, HISTORY)
 

@@ -1,4 +1,4 @@
-"""Reads the logs that `rosterd_node.registrar.log_keeper` has kept on a host."""
+"""Reads the logs that `rosterd_node.lock.log_keeper` has kept on a host."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import project_folder
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.history_format import parse_history
-from rosterd_node.registrar.guard import HISTORY
-from rosterd_node.registrar.log_keeper import FOLDER, INDEX, KeptLog, logs_in
+from rosterd_node.lock.log_keeper import FOLDER, INDEX, KeptLog, logs_in
+from rosterd_node.lock.protocol import HISTORY
 
 
 def life_of(log: KeptLog) -> Life:
