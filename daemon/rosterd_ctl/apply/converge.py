@@ -25,7 +25,7 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import retire, serving
-from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
@@ -193,7 +193,7 @@ class Convergence:
         """A site that was started here is down until its HEALTHCHECK has passed."""
         for site in (desired for desired in goal if desired.kind is Kind.SITE):
             for state in states:
-                with contextlib.suppress(*FAILURES):  # the next survey finds a host that is lost
+                with ignore_failure("the next survey finds a host that is lost"):
                     for container in site.running_on(state):
                         probes.checked(self._locks[state.name].host.engine, container)
 

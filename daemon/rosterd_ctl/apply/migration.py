@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import shlex
 import time
 from collections.abc import Collection, Sequence
@@ -11,6 +10,7 @@ from typing import Final
 from docker.errors import APIError
 
 from rosterd_ctl.console import print_message
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 
@@ -33,7 +33,7 @@ class Migration:
         return f"the migration {self._container.service} still runs on {self._host.name}: to stop it, run `{stop}`"
 
     def show_progress(self) -> None:
-        with contextlib.suppress(APIError):  # not every log driver can be read
+        with ignore_failure("not every log driver can be read", APIError):
             log = self._host.engine.api.logs(self._container.id, timestamps=True, tail=LINES_AT_ONCE)
             self._show_new(log.decode(errors="replace").split("\n"))
         now = time.monotonic()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import time
 from collections.abc import Mapping, Sequence
@@ -15,7 +14,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.engine import FAILURES
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
@@ -115,7 +114,7 @@ class Replacement:
         cleared: set[Lock] = set()
 
         def remove_new(lock: Lock) -> None:
-            with contextlib.suppress(*FAILURES):
+            with ignore_failure("the next survey finds what is left"):
                 self._whole(lock).remove_new(lock.host.engine.api, lock.host.keep_log)
                 cleared.add(lock)
 

@@ -25,7 +25,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Action, Plan, Step
 from rosterd_ctl.planning.roll_forward import drops_protection, roll_forward_steps
 from rosterd_ctl.project.model import Document, Kind
-from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure
 from rosterd_ctl.state.history import Outcome, Release
 from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
@@ -247,7 +247,7 @@ class Rollout:
         except CtlError as error:
             raise CtlError(f"{error}. The next deploy or rollback ends release {passed.number}") from None
         for replacement in self._replacements:
-            with contextlib.suppress(*FAILURES):  # the settlement finds what is left
+            with ignore_failure("the next survey finds what is left"):
                 replacement.commit()
         self._end_switches(is_approved=True)
 

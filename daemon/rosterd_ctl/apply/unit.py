@@ -6,7 +6,6 @@ first, and starts last.
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -17,7 +16,7 @@ from rosterd_ctl.apply.switch import Run
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.engine import FAILURES
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
@@ -105,7 +104,7 @@ class Unit(Replacement):
         """A proxy's log seldom has the cause."""
         for app in self._apps:
             if app.started_at is not None and not app.has_failed:
-                with contextlib.suppress(*FAILURES):
+                with ignore_failure("the undo needs no log"):
                     app.show_log(*app.new()[0])
 
     def _start_old(self, lock: Lock) -> None:

@@ -15,7 +15,7 @@ from docker.types import LogConfig
 
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.remote.conversation import Program
-from rosterd_ctl.remote.engine import FAILURES, Engine
+from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.lock import OWNER, SIGN_OF_LIFE_S
 
 NAME: Final = "rosterd-setup"
@@ -91,7 +91,7 @@ def _create(host: str, engine: Engine, image: str, person: str) -> str:
 
 
 def _remove(engine: Engine, container: str) -> None:
-    with contextlib.suppress(*FAILURES):  # one that has started removes itself
+    with ignore_failure("a lock that has started removes itself"):
         engine.api.remove_container(container, force=True)
 
 

@@ -18,7 +18,7 @@ from rosterd_ctl.planning import one_off
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.checkout import OWN_ENGINE, Targets
 from rosterd_ctl.remote.balancer import serving
-from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.engine import Engine, connect, ignore_failure
 from rosterd_ctl.transfer.artifacts import Artifacts
 
 
@@ -81,6 +81,6 @@ def run(targets: Targets, call: Call, entrypoint: str | None) -> int:
 def _end(engine: Engine, container: str) -> None:
     """Ctrl-C and a cancelled job end only the client, and the command would go on unseen."""
     ignore_interrupts()
-    with contextlib.suppress(APIError):  # it is gone, or about to be
+    with ignore_failure("the container is gone, or about to be", APIError):
         engine.api.stop(container)
         engine.api.remove_container(container, v=True)

@@ -14,7 +14,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
-from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error
+from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_node.deploy_protocol import (
     UNKNOWN_VERSION,
@@ -82,7 +82,7 @@ class Deploys:
 
     def send(self, message: Renew | Cancel) -> None:
         """If the message is lost, the next report has the same effect."""
-        with contextlib.suppress(*FAILURES):
+        with ignore_failure("the next report has the same effect"):
             self._open().send(message)
 
     def _ask_once(self, report: Report, show: Callable[[str], None]) -> Answer:

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, Final, LiteralString
 
 import docker
 from docker.errors import APIError, DockerException, NotFound
@@ -24,6 +24,7 @@ from requests import PreparedRequest, Response
 from requests.adapters import BaseAdapter
 from urllib3.exceptions import HTTPError
 
+from rosterd_ctl import log
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import docker_on
 from rosterd_ctl.jobs import run
@@ -123,7 +124,7 @@ class Engine:
 
     def untag(self, name: str) -> None:
         """Remove a name, and with its last name the image, unless a container has that."""
-        with contextlib.suppress(APIError):
+        with ignore_failure("a container may have the image", APIError):
             self.api.remove_image(name)
 
     def archive(self, container: str, path: str) -> bytes | None:
@@ -221,6 +222,18 @@ def _variables_of_context(name: str) -> dict[str, str]:
 def files_in(archive: bytes) -> dict[str, bytes]:
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         return {each.name: file.read() for each in tar if each.isfile() and (file := tar.extractfile(each))}
+
+
+@contextlib.contextmanager
+def ignore_failure(reason: LiteralString, *kinds: type[Exception]) -> Iterator[None]:
+    """Go on after a failure of the block, and log it with the reason why that is safe.
+
+    Without `kinds`, this passes over all of `FAILURES`.
+    """
+    try:
+        yield
+    except kinds or FAILURES as error:
+        log.ignored_error(reason, error)
 
 
 def describe_error(error: BaseException) -> str:

@@ -25,7 +25,7 @@ from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.engine import Engine, connect, ignore_failure
 from rosterd_ctl.remote.running import (
     ONE_OFF,
     PROJECT,
@@ -104,7 +104,7 @@ class Host:
             if error.status_code == HTTPStatus.BAD_REQUEST:
                 return False
             raise
-        with contextlib.suppress(APIError):  # it may have been pruned
+        with ignore_failure("the probe may have been pruned", APIError):
             api.remove_container(probe["Id"])
         return True
 

@@ -18,6 +18,7 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.conversation import Conversation
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_ctl.remote.running import lock_name, project_folder
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
@@ -89,11 +90,11 @@ class Lock:
             return [Copy(**fields) for fields in self._result["copies"]]
 
     def keep_log(self, container: str) -> None:
-        with contextlib.suppress(CtlError):
+        with ignore_failure("`rosterctl logs` names a missing log", CtlError):
             self.send(keep_log=container)
 
     def show_life(self, until: threading.Event) -> None:
-        with contextlib.suppress(CtlError):  # the release's next message finds it lost, or it is closed
+        with ignore_failure("the next message finds the lock lost", CtlError):
             while not until.wait(SIGN_OF_LIFE_S):
                 self.send()
 
@@ -177,7 +178,7 @@ def _refusal(host: Host, name: str, run: str, complaint: str) -> Refused:
     container = host.engine.container(name)
     if container and container["Config"]["Labels"].get(RUN) != run:
         return Refused("another release of this project has just begun: wait for its end")
-    with contextlib.suppress(APIError):
+    with ignore_failure("the refusal says enough", APIError):
         if container:
             host.engine.api.remove_container(container["Id"], force=True)
         if host.engine.read(AGENT, WARDEN_IN_IMAGE) is None:

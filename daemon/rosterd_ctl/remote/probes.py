@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from dataclasses import dataclass, replace
 from typing import Final
 
 from docker.errors import APIError
 
-from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.running import Container
 from rosterd_node.registrar.containers import HEALTHY, LIST_NOW, STARTING
 
@@ -33,7 +32,7 @@ class Probes:
     def checked(self, engine: Engine, container: Container) -> Container:
         """Return the container as healthy once a probe has passed. One call starts a probe, and the next reads it."""
         if container.status == "running" and container.health == STARTING and container.healthcheck.command:
-            with contextlib.suppress(APIError):  # it has just ended, or lacks the program: Docker will say so
+            with ignore_failure("Docker reports a container that has ended, or lacks the program", APIError):
                 if self._has_passed(engine, container):
                     return replace(container, health=HEALTHY)
         return container

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
@@ -13,6 +12,7 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document, Storage
 from rosterd_ctl.project.sources import SEEDED_AT
 from rosterd_ctl.remote.balancer import serving
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import date_of, fingerprint_of
 from rosterd_ctl.remote.running import (
@@ -63,7 +63,7 @@ def _unretired(containers: Sequence[Container], ledger: Ledger) -> tuple[Contain
 
 
 def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
-    with contextlib.suppress(APIError):  # a prune takes the container through which the files are read
+    with ignore_failure("a prune takes the container through which the files are read", APIError):
         return _read_once(host, project)
     return _read_once(host, project)
 
@@ -135,7 +135,7 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
 
 def former_host(name: str, url: str, reach: Reach) -> list[Host]:
     """Return a host that has left the Compose file, if it responds and its URL has not passed to another one."""
-    with contextlib.suppress(Refused):
+    with ignore_failure("the host has left the Compose file", Refused):
         return [host for host in reach([url]) if host.name == name]
     return []
 

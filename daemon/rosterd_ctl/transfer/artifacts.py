@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -11,7 +10,7 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import shipped_path
 from rosterd_ctl.project.model import RELEASE_IMAGES, Image, Mount, Service
 from rosterd_ctl.remote import images
-from rosterd_ctl.remote.engine import FAILURES, Engine
+from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import HostState
@@ -96,10 +95,10 @@ class Artifacts:
             return self.local(), self.built[image.fingerprint]
         tag = image.release_tag(self._project)
         for host in self.hosts:
-            with contextlib.suppress(*FAILURES):  # another host may have it
+            with ignore_failure("another host may have the image"):
                 if reference := images.find(host.engine, image.fingerprint, tag):
                     return host.engine, reference
-        with contextlib.suppress(*FAILURES):  # a rollback needs no engine on this machine
+        with ignore_failure("a rollback needs no engine on this machine"):
             sent = f"{SENT_IMAGES}:{self._project}.{image.fingerprint}"
             if reference := images.find(self.local(), image.fingerprint, sent):
                 return self.local(), reference
@@ -110,7 +109,7 @@ class Artifacts:
         if digest in self.archives:
             return self.archives[digest]
         for host in self.hosts:
-            with contextlib.suppress(*FAILURES):
+            with ignore_failure("another host may have the files"):
                 if archive := host.shipped(path):
                     return self.archives.setdefault(digest, archive)
         raise Refused(f"no host has {path} any more: {_REMEDY}")

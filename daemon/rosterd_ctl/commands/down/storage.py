@@ -16,7 +16,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE
 from rosterd_ctl.project.model import RELEASE_IMAGES, Document
-from rosterd_ctl.remote.engine import FAILURES, Engine, connect
+from rosterd_ctl.remote.engine import Engine, connect, ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import ROOT, HostState, parse_neighbour, project_folder
 from rosterd_ctl.state.history import History
@@ -71,7 +71,7 @@ def delete_records(host: Host, project: str) -> None:
 
 
 def untag_local_images(project: str) -> None:
-    with contextlib.suppress(*FAILURES), connect(OWN_ENGINE) as local:  # this machine needs no engine
+    with ignore_failure("this machine needs no engine"), connect(OWN_ENGINE) as local:
         for repository in (SENT_IMAGES, BUILDS):
             for tag in _tags_in(repository, local, project):
                 local.untag(tag)
