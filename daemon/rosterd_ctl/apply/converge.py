@@ -94,7 +94,7 @@ class Convergence:
 
         def read(lock: Lock) -> HostState | None:
             try:
-                lock.send()
+                lock.require_held()
                 if state := known.get(lock.host.name):
                     return refreshed(state, lock.host, self._run.project, self._records.ledger)
                 return read_host_state(lock.host, self._run.project, self._records.ledger)

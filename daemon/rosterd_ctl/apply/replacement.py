@@ -82,7 +82,7 @@ class Replacement:
     def swap(self) -> None:
         """Stop the old containers on all hosts, and then start the new ones."""
         self._is_swapped = True
-        in_parallel(lambda lock: lock.guard(self.name, self._for_guard(lock)), self._locks)
+        in_parallel(lambda lock: lock.open_swap(self.name, self._for_guard(lock)), self._locks)
         for part in reversed(self.parts):
             part.stop_old()
         if self.snapshot:
@@ -124,7 +124,7 @@ class Replacement:
             if lock not in cleared:
                 self._whole(lock).remove_new(lock.host.engine.api, lock.host.keep_log)
             self._start_old(lock)
-            lock.guard(self.name, None)
+            lock.close_swap(self.name)
 
         if self._is_swapped:
             self._is_swapped = False
@@ -138,7 +138,7 @@ class Replacement:
         """Let a swap stand, whatever becomes of this run."""
         if self._is_swapped:
             self.is_committed = True
-            in_parallel(lambda lock: lock.guard(self.name, None), self._locks)
+            in_parallel(lambda lock: lock.close_swap(self.name), self._locks)
 
     # --- how the new containers fare -------------------------------------------------------------------------------
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import asdict
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
@@ -47,13 +46,13 @@ class SiteSnapshot:
 
     def take_back(self, lock: Lock) -> None:
         """Restore the data, unless that could lose a write. If this raises, the host may still be copying."""
-        lock.send()
+        lock.require_held()
         if (copy := self._copies.pop(lock, None)) is None:
             return
         try:
             if not (cause := self._why_kept(lock.host)):
                 with stopped(lock, self._site, users_of(lock.host, copy)):
-                    aside = restore(lock, copy, Label(self._site, OF_FAILED_RELEASE, self._release))
+                    aside = lock.restore_snapshot(copy, Label(self._site, OF_FAILED_RELEASE, self._release))
                 self._print(f"restored snapshot {copy.number}; the failed version's data is snapshot {aside.number}")
                 return
         except CopyFailed as error:
@@ -73,7 +72,7 @@ class SiteSnapshot:
             self._why_spent = f"{jobs[0].name} may have written to it"
         label = Label(self._site, BEFORE_RELEASE, last_release(containers, self._site))
         with stopped(lock, self._site, unchanged_apps):
-            *_, copy = lock.snapshots("take", sources=sources, label=asdict(label))
+            copy = lock.take_snapshot(sources, label)
         self._copies[lock] = copy
         self._print(f"took snapshot {copy.number} on {lock.host.name} ({megabytes(copy.size)})")
 
@@ -110,7 +109,7 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
         _require_no_job(lock.host, plan.definitions.project.name, sources)
         try:
             if sources:
-                lock.snapshots("measure", sources=sorted(sources - missing_on(lock.host, sources)))
+                lock.require_snapshot_room(sources - missing_on(lock.host, sources))
         except CopyFailed as error:
             raise Refused(str(error)) from None
 
@@ -150,11 +149,6 @@ def users_of(host: Host, copy: Copy) -> list[Container]:
     return sorted(users, key=lambda container: container.started_at)
 
 
-def restore(lock: Lock, copy: Copy, aside: Label) -> Copy:
-    """Return the snapshot of the data that was replaced."""
-    return lock.snapshots("restore", sources=copy.sources, number=copy.number, label=asdict(aside))[-1]
-
-
 @contextlib.contextmanager
 def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[None]:
     """Keep containers from running, also after a reboot. If this run dies, the guard starts those that ran."""
@@ -162,15 +156,15 @@ def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[
     swap = Swap.of(api, (container.id for container in containers if container.is_running), ())
     resting = (container for container in containers if not container.is_running)
     started_by_boot = [container for container in resting if container.restart_policy.get("Name") == "always"]
-    lock.guard(key, swap)
+    lock.open_swap(key, swap)
     try:
         for container in started_by_boot:
             api.update_container(container.id, restart_policy={"Name": "no"})  # type: ignore[arg-type]
         swap.stop_old(api)
         yield
     finally:
-        lock.send()  # the guard answers only while the data is whole
+        lock.require_held()  # the guard answers only while the data is whole
         for container in started_by_boot:
             api.update_container(container.id, restart_policy=container.restart_policy)  # type: ignore[arg-type]
         swap.revert(api)
-        lock.guard(key, None)
+        lock.close_swap(key)

@@ -33,7 +33,7 @@ def show(checkout: Checkout, urls: Sequence[str]) -> None:
     with contextlib.ExitStack() as stack:
         for lock in _locks(reachable(urls or targets.urls, stack), targets.project, checkout.person(), stack):
             now = lock.host.engine.now()
-            for copy in lock.snapshots("list"):
+            for copy in lock.list_snapshots():
                 facts = _age(now - copy.taken_at), snapshots.megabytes(copy.size), _origin(copy.release)
                 rows.append((str(copy.number), lock.host.name, copy.site, *facts, _REASONS[copy.reason]))
     print_table(rows)
@@ -58,7 +58,7 @@ def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, 
             writers = snapshot_checks.writers(targets.project, own, copy.sources)
             Swap.of(host.engine.api, (container.id for container in writers), ()).stop_old(host.engine.api)
         with snapshot.stopped(lock, copy.site, snapshot.users_of(host, copy)):
-            aside = snapshot.restore(lock, copy, label)
+            aside = lock.restore_snapshot(copy, label)
         is_running = any(container.is_running for container in host.containers(targets.project, copy.site))
     print_message(
         f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}"
@@ -72,7 +72,7 @@ def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.E
 
 
 def _find(locks: Sequence[Lock], number: int) -> tuple[Lock, Copy]:
-    found = [(lock, copy) for lock in locks for copy in lock.snapshots("list") if copy.number == number]
+    found = [(lock, copy) for lock in locks for copy in lock.list_snapshots() if copy.number == number]
     if not found:
         raise Refused(f"there is no snapshot {number}: {rosterctl('snapshots')} lists them")
     if len(found) > 1:
@@ -94,7 +94,7 @@ def _consequences(lock: Lock, copy: Copy, aside: Label, users: Sequence[Containe
             f"{_origin(aside.release)} then starts on the data of {_origin(copy.release)}, and may migrate it: "
             "to prevent that, give --no-start, and roll back afterwards"
         )
-    for oldest in snapshots.outdated(lock.snapshots("list"), aside, coming=1):
+    for oldest in snapshots.outdated(lock.list_snapshots(), aside, coming=1):
         yield f"snapshot {oldest.number}, which an earlier restore has set aside, is deleted"
 
 

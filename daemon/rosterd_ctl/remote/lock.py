@@ -8,7 +8,7 @@ import json
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -24,7 +24,7 @@ from rosterd_ctl.remote.running import lock_name, project_folder
 from rosterd_ctl.remote.ssh import ENGINE_SOCKET
 from rosterd_node.lock import log_keeper, warden
 from rosterd_node.lock.protocol import HISTORY
-from rosterd_node.lock.snapshots import FOLDER, RESTORING, Copy
+from rosterd_node.lock.snapshots import FOLDER, RESTORING, Copy, Label
 from rosterd_node.lock.swap import Swap
 
 OWNER: Final = "org.rosterd.owner"
@@ -50,7 +50,7 @@ class Lock:
         self._result: dict[str, Any] = {}
         self.keeps_ledger = False
 
-    def send(self, **message: object) -> None:
+    def _send(self, **message: object) -> None:
         """Raises CtlError if the lock is lost."""
         with self._speaking:
             self._conversation.send(f"{json.dumps(message)}\n".encode())
@@ -71,32 +71,63 @@ class Lock:
         _, error = self._conversation.close()
         return self._last_words or error or "the connection has ended"
 
-    def guard(self, service: str, swap: Swap | None) -> None:
-        """Have the host revert a swap if this run dies; with None, no longer."""
-        with self._speaking:
-            self._swaps.pop(service, None)
-            if swap and swap.old:
-                self._swaps[service] = swap
-            self.send(swaps=[asdict(each) for each in self._swaps.values()])
+    def require_held(self) -> None:
+        """Return once the warden has responded, which it does only while no snapshot is half restored."""
+        self._send()
 
-    def snapshots(self, action: str, **order: object) -> list[Copy]:
-        """Have the copier carry out an order, and return the snapshots that exist afterwards, the newest last."""
+    def write_records(self, *, history: str, ledger: str) -> None:
+        """Store the texts of the project's history and ledger on the host."""
+        self._send(history=history, ledger=ledger)
+
+    def prune_shipped(self, kept_digests: Collection[str]) -> None:
+        """Delete the shipped files that have none of these digests, unless a container has them."""
+        self._send(shipped=sorted(kept_digests))
+
+    def open_swap(self, key: str, swap: Swap) -> None:
+        """Have the host revert a swap if this run dies. It replaces an earlier swap with the same key."""
+        with self._speaking:
+            self._swaps.pop(key, None)
+            if swap.old:
+                self._swaps[key] = swap
+            self._send(swaps=[asdict(each) for each in self._swaps.values()])
+
+    def close_swap(self, key: str) -> None:
+        """Have the host leave a swap as it is, even if this run dies."""
+        self.open_swap(key, Swap({}, []))
+
+    def list_snapshots(self) -> list[Copy]:
+        """Return the project's snapshots on the host, the newest last."""
+        return self._order("list")
+
+    def require_snapshot_room(self, sources: Collection[str]) -> None:
+        """Raise CopyFailed unless the host has room for a snapshot of these volumes and paths."""
+        self._order("measure", sources=sorted(sources))
+
+    def take_snapshot(self, sources: Sequence[str], label: Label) -> Copy:
+        """Copy volumes and paths to which no running container can write. Raises CopyFailed."""
+        return self._order("take", sources=sources, label=asdict(label))[-1]
+
+    def restore_snapshot(self, copy: Copy, aside: Label) -> Copy:
+        """Copy a snapshot back, and return the new snapshot of the data that it has replaced. Raises CopyFailed."""
+        return self._order("restore", sources=copy.sources, number=copy.number, label=asdict(aside))[-1]
+
+    def _order(self, action: str, **order: object) -> list[Copy]:
         if not self.keeps_ledger:
             raise Refused(f"rosterd on {self.host.name} is too old for snapshots: run {rosterctl('setup')}")
         with self._speaking:
-            self.send(snapshot={"action": action, **order})
+            self._send(snapshot={"action": action, **order})
             if error := self._result["error"]:
                 raise CopyFailed(f"{self.host.name} cannot copy the data for a snapshot: {error}")
             return [Copy(**fields) for fields in self._result["copies"]]
 
     def keep_log(self, container: str) -> None:
         with ignore_failure("`rosterctl logs` names a missing log", CtlError):
-            self.send(keep_log=container)
+            self._send(keep_log=container)
 
     def show_life(self, until: threading.Event) -> None:
         with ignore_failure("the next message finds the lock lost", CtlError):
             while not until.wait(SIGN_OF_LIFE_S):
-                self.send()
+                self._send()
 
 
 @contextlib.contextmanager

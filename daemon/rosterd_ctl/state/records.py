@@ -24,7 +24,7 @@ class Records:
         return self.history.releases[-1]
 
     def require_locks(self) -> None:
-        in_parallel(Lock.send, self.locks)
+        in_parallel(Lock.require_held, self.locks)
 
     def begin(self, release: Release, layout: Layout) -> None:
         """Raises CtlError unless every host has stored it."""
@@ -50,7 +50,7 @@ class Records:
     def _write(self) -> list[CtlError]:
         def write(lock: Lock) -> CtlError | None:
             try:
-                lock.send(**texts)
+                lock.write_records(**texts)
             except CtlError as error:
                 return error
             return None

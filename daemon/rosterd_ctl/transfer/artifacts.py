@@ -75,7 +75,7 @@ class Artifacts:
         fingerprints = {service.image.fingerprint for service in services}
         for lock in locks:
             self._untag_others(lock.host.engine, RELEASE_IMAGES, fingerprints)
-            lock.send(shipped=sorted({mount.digest for service in services for mount in service.mounts}))
+            lock.prune_shipped({mount.digest for service in services for mount in service.mounts})
         if self.built:
             self._untag_others(self.local(), SENT_IMAGES, fingerprints)
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from functools import partial
 
 from docker.errors import APIError
 
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
+from rosterd_ctl.remote.snapshots import LISTING_PROGRAM
 from rosterd_node.lock import warden
+from rosterd_node.lock.snapshots import Store
 from tests.simulation.releases.docker import Docker
 from tests.simulation.releases.scheduler import Process, Queue
 
@@ -24,7 +27,7 @@ class Machine:
     def __init__(self, name, root, scheduler):
         self.name, self.scheduler, self.docker = name, scheduler, Docker(name, root, scheduler)
         self.is_reachable, self.outages, self.system = True, 0, Process()
-        self.retired, self.balancer, self._guards = set(), None, {}
+        self.retired, self.balancer, self._wardens = set(), None, {}
         self.programs = {}
         self.docker.build(REGISTRAR, "rosterd")
         self.docker.start(self.docker.add(AGENT, REGISTRAR, policy="always").id)
@@ -44,14 +47,19 @@ class Machine:
         if self.system.is_dead:
             self.system = Process()
             self.docker.boot()
-            for program in self._guards.values():
+            for program in self._wardens.values():
                 self.scheduler.spawn(program, self.system)
 
-    def run_guard(self, arguments, pipe):
+    def list_snapshots(self, folder, pipe):
+        for copy in Store(self.docker.path_of(folder), {}).copies():
+            pipe.write(f"{json.dumps(asdict(copy))}\n")
+        pipe.has_ended = True
+
+    def run_warden(self, arguments, pipe):
         def program():
             warden.keep_watch(self.docker, folder, self.docker.root / container.id, pipe.lines(), pipe)
             self.docker.remove_container(container.id, force=True)
-            del self._guards[container]
+            del self._wardens[container]
             pipe.has_ended = True
 
         options = [argument.split("=") for argument in arguments]
@@ -61,7 +69,7 @@ class Machine:
         folder.mkdir(parents=True, exist_ok=True)
         container = self.docker.add(name, REGISTRAR, labels=labels, policy="always")
         self.docker.start(container.id)
-        self._guards[container] = program
+        self._wardens[container] = program
         self.scheduler.spawn(program, self.system)
 
 
@@ -178,7 +186,10 @@ class FakeEngine(Engine):
         pipe = Pipe(self.api, end_within_s)
         try:
             self.api.use("run")
-            self.api.machine.run_guard(arguments, pipe)
+            if LISTING_PROGRAM in arguments:
+                self.api.machine.list_snapshots(arguments[-1], pipe)
+            else:
+                self.api.machine.run_warden(arguments, pipe)
         except (APIError, ConnectionError):
             pipe.has_ended = True
         return pipe
