@@ -230,9 +230,10 @@ def ignore_failure(reason: LiteralString, *kinds: type[Exception]) -> Iterator[N
 
     Without `kinds`, this passes over all of `FAILURES`.
     """
+    ignored = kinds or FAILURES
     try:
         yield
-    except kinds or FAILURES as error:
+    except ignored as error:
         log.ignored_error(reason, error)
 
 

@@ -121,7 +121,7 @@ class Lock:
             return [Copy(**fields) for fields in self._result["copies"]]
 
     def keep_log(self, container: str) -> None:
-        with ignore_failure("`rosterctl logs` names a missing log", CtlError):
+        with ignore_failure("a missing log is reported when it is read", CtlError):
             self._send(keep_log=container)
 
     def show_life(self, until: threading.Event) -> None:
