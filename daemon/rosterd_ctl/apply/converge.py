@@ -12,9 +12,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
 from rosterd_ctl.apply.migration import running_migrations
-from rosterd_ctl.apply.switch import Run
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -52,8 +52,8 @@ class Result:
 
 
 class Convergence:
-    def __init__(self, run: Run, records: Records, artifacts: Artifacts) -> None:
-        self._run, self._records, self._artifacts = run, records, artifacts
+    def __init__(self, context: ApplyContext, records: Records, artifacts: Artifacts) -> None:
+        self._context, self._records, self._artifacts = context, records, artifacts
         self._release = records.release
         self._has_passed = self._release.outcome is Outcome.FINISHING
         self._locks = {lock.host.name: lock for lock in records.locks}
@@ -96,8 +96,8 @@ class Convergence:
             try:
                 lock.require_held()
                 if state := known.get(lock.host.name):
-                    return refreshed(state, lock.host, self._run.project, self._records.ledger)
-                return read_host_state(lock.host, self._run.project, self._records.ledger)
+                    return refreshed(state, lock.host, self._context.project, self._records.ledger)
+                return read_host_state(lock.host, self._context.project, self._records.ledger)
             except FAILURES as error:
                 self._unknown.append(describe_error(error))
                 return None
@@ -171,7 +171,7 @@ class Convergence:
         began_at, told, probes = time.monotonic(), set[str](), Probes()
         while True:
             self._probe_sites(goal, states, probes)
-            observed = Observation(states, serving(self._hosts, self._run.project, self._run.judging.skipped))
+            observed = Observation(states, serving(self._hosts, self._context.project, self._context.judging.skipped))
             if self._remove_leftovers([desired for desired in goal if desired.name not in self._errors], observed):
                 observed = replace(observed, hosts=self._survey(states))
             curable = [
@@ -201,7 +201,7 @@ class Convergence:
         if not fault.is_starting:
             return GRACE_S
         containers = (container for state in states for container in state.running(fault.service))
-        return self._run.start_limit_s(containers) + STEADY_S
+        return self._context.start_limit_s(containers) + STEADY_S
 
     def _is_excused(self, desired: DesiredService) -> bool:
         return desired.version is not Version.NEW and desired.name in self._records.ledger.attempt.excused
@@ -249,7 +249,7 @@ class Convergence:
             outcome = Outcome.PARTIAL
         problems += (f"as before, {fault}" for fault in observed.faults(list(filter(self._is_excused, goal))))
         migrations = [desired.name for desired in goal if desired.kind is Kind.MIGRATION]
-        problems += map(str, running_migrations(self._hosts, self._run.project, migrations))
+        problems += map(str, running_migrations(self._hosts, self._context.project, migrations))
         containers = [container for state in observed.hosts for container in state.containers]
         ended = replace(
             release.with_completed(containers),
@@ -282,7 +282,7 @@ class Convergence:
             if name and not engine.container(name):
                 engine.api.rename(container.id, name)
         for service in self._release.services.values() if self._has_passed else ():
-            tag = service.image.release_tag(self._run.project)
+            tag = service.image.release_tag(self._context.project)
             if service.kind is not Kind.DATA and service.image.is_built and engine.image(tag):
                 engine.tag(tag, service.image.name)
 

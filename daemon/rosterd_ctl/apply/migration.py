@@ -18,7 +18,7 @@ LINES_AT_ONCE: Final = 200
 REMIND_S: Final = 15.0
 
 
-class Migration:
+class RunningMigration:
     def __init__(self, host: Host, container: Container) -> None:
         self._host, self._container = host, container
         self._shown_until = ""
@@ -56,6 +56,6 @@ class Migration:
             time.sleep(1)
 
 
-def running_migrations(hosts: Sequence[Host], project: str, names: Collection[str]) -> list[Migration]:
+def running_migrations(hosts: Sequence[Host], project: str, names: Collection[str]) -> list[RunningMigration]:
     found = ((host, container) for host in hosts for name in names for container in host.containers(project, name))
-    return [Migration(host, container) for host, container in found if container.is_running]
+    return [RunningMigration(host, container) for host, container in found if container.is_running]

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from rosterd_ctl.apply.switch import Run
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.console import print_message
 from rosterd_ctl.project.units import proxies_of
 from rosterd_ctl.remote.engine import FAILURES, describe_error
@@ -28,13 +28,13 @@ _Start = tuple[str, float]
 
 
 @contextlib.contextmanager
-def proxies_following(run: Run, history: History, *, is_recovery: bool = False) -> Iterator[None]:
+def proxies_following(context: ApplyContext, history: History, *, is_recovery: bool = False) -> Iterator[None]:
     """Meanwhile, watch the services of the unfinished release that have a proxy."""
     release, pairs = history.releases[-1], set[tuple[str, str]]()
     for project in filter(None, (history.current, release.project)):
         for name in release.hosts.keys() & project.services.keys():
             pairs.update((proxy, name) for proxy in proxies_of(project, project.services[name]))
-    followers = [_Follower(host, run.project, pairs, is_recovery=is_recovery) for host in run.hosts if pairs]
+    followers = [_Follower(host, context.project, pairs, is_recovery=is_recovery) for host in context.hosts if pairs]
     for follower in followers:
         follower.follow()
         follower.start()

@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.converge import Convergence, Result
-from rosterd_ctl.apply.migration import Migration
+from rosterd_ctl.apply.migration import RunningMigration
 from rosterd_ctl.apply.proxies import proxies_following
 from rosterd_ctl.apply.replacement import InPlace, Replacement
 from rosterd_ctl.apply.snapshot import SiteSnapshot
-from rosterd_ctl.apply.switch import Run, SiteSwitch
+from rosterd_ctl.apply.switch import SiteSwitch
 from rosterd_ctl.apply.unit import Unit
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import ignore_interrupts, on_interrupt, print_message
@@ -43,20 +44,22 @@ class _SiteFailed(CtlError):
 class Rollout:
     """`documents` has the Compose file of each host."""
 
-    def __init__(self, run: Run, records: Records, artifacts: Artifacts, documents: Mapping[str, Document]) -> None:
-        self._run, self._records, self._artifacts, self._documents = run, records, artifacts, documents
+    def __init__(
+        self, context: ApplyContext, records: Records, artifacts: Artifacts, documents: Mapping[str, Document]
+    ) -> None:
+        self._context, self._records, self._artifacts, self._documents = context, records, artifacts, documents
         self._switches: list[SiteSwitch] = []
         self._cause = ""
         self._is_interrupted = False
         self._replacements: list[Replacement] = []
 
     def carry_out(self, plan: Plan) -> Result:
-        with proxies_following(self._run, self._records.history):
+        with proxies_following(self._context, self._records.history):
             self._try_out(plan)
             unended = [
                 f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
             ]
-            return Convergence(self._run, self._records, self._artifacts).converge(unended, list(self._failures()))
+            return Convergence(self._context, self._records, self._artifacts).converge(unended, list(self._failures()))
 
     def _try_out(self, plan: Plan) -> None:
         try:
@@ -96,10 +99,10 @@ class Rollout:
 
     def _replacement_for(self, step: Step) -> Replacement:
         if step.service.kind is Kind.SITE:
-            return Unit(self._run, step, self._records.locks, self._units)
+            return Unit(self._context, step, self._records.locks, self._units)
         if step.action is Action.RESTART:
-            return InPlace(self._run.project, step, self._records.locks)
-        return Replacement(self._run.project, step, self._records.locks)
+            return InPlace(self._context.project, step, self._records.locks)
+        return Replacement(self._context.project, step, self._records.locks)
 
     def _take(self, step: Step) -> None:
         service = step.service
@@ -159,16 +162,16 @@ class Rollout:
 
         self._create(replacement)
         replacement.start()
-        migration = Migration(*replacement.new()[0])
+        migration = RunningMigration(*replacement.new()[0])
         self._await(has_completed)
 
     def _switch(self, site: Replacement) -> None:
         """Return once the new version serves. Its watch goes on beside that of the next site."""
         # Nightly restarts would push out the snapshot from before the last migration.
         if site.step.service.takes_snapshot and not self._records.release.is_restart:
-            site.snapshot = SiteSnapshot(site.name, self._records, self._run.judging.skipped)
+            site.snapshot = SiteSnapshot(site.name, self._records, self._context.judging.skipped)
         self._create(site)
-        switch = SiteSwitch(self._run, site.name, site)
+        switch = SiteSwitch(self._context, site.name, site)
         switch.start()
         self._switches.append(switch)
         self._await(lambda: switch.is_serving)
@@ -186,7 +189,7 @@ class Rollout:
 
     def _record_data(self) -> None:
         records = self._records
-        states = [read_host_state(host, self._run.project, records.ledger) for host in self._run.hosts]
+        states = [read_host_state(host, self._context.project, records.ledger) for host in self._context.hosts]
         records.ledger = records.ledger.with_hosts(states)
         records.save()
 
@@ -200,7 +203,7 @@ class Rollout:
         self._await(replacement.is_steady, f"the HEALTHCHECK of {replacement.name}", limit_s)
 
     def _limit_s(self, replacement: Replacement) -> float:
-        return self._run.start_limit_s(container for _, container in replacement.new())
+        return self._context.start_limit_s(container for _, container in replacement.new())
 
     def _await(self, is_done: Callable[[], bool], what: str = "", limit_s: float | None = None) -> None:
         """A site tells its own progress, and has its own limits."""

@@ -8,61 +8,36 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.replacement import Replacement
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
 from rosterd_node import deploy_protocol as protocol
-from rosterd_node.deploy_protocol import Cancel, Command, Engines, Judging, Renew, Report, Request, Verb
-
-__all__ = ["Judging", "Run", "SiteSwitch"]
+from rosterd_node.deploy_protocol import Cancel, Command, Engines, Renew, Report, Request, Verb
 
 RENEW_S: Final = 3.0
-
-
-@dataclass(slots=True)
-class Run:
-    """What all sites of one run of `rosterctl` share."""
-
-    project: str
-    person: str
-    hosts: Sequence[Host]
-    balancer: Host
-    judging: Judging
-    deploys: Deploys = field(init=False)
-    listing: threading.Lock = field(init=False, default_factory=threading.Lock)
-    """One site lists its containers at a time, since each call may take one of sshd's ten sessions."""
-
-    def __post_init__(self) -> None:
-        self.deploys = Deploys(self.balancer)
-
-    def start_limit_s(self, containers: Iterable[Container]) -> float:
-        """Return the time for a start: that of --wait, and without it at least what Docker would allow."""
-        if self.judging.given_wait_s is not None:
-            return self.judging.given_wait_s
-        return max([self.judging.wait_s, *(container.healthcheck.limit_s for container in containers)])
 
 
 class SiteSwitch(threading.Thread):
     """It keeps the new version only after `decide`. Without a replacement, it clears up after a run that has died."""
 
-    def __init__(self, run: Run, service: str, replacement: Replacement | None = None) -> None:
+    def __init__(self, context: ApplyContext, service: str, replacement: Replacement | None = None) -> None:
         super().__init__(name=service, daemon=True)
-        self._run, self._replacement = run, replacement
+        self._context, self._replacement = context, replacement
         self._request = Request(
-            name=f"{run.project}/{service}",
-            owner=run.person,
-            hosts=tuple(host.name for host in run.hosts),
-            judging=run.judging,
+            name=f"{context.project}/{service}",
+            owner=context.person,
+            hosts=tuple(host.name for host in context.hosts),
+            judging=context.judging,
             stops_first=bool(replacement and (replacement.step.stop_first_reason or not replacement.has_old)),
             only_recovers=replacement is None,
         )
@@ -113,7 +88,7 @@ class SiteSwitch(threading.Thread):
         return self._decisions[:1] == [False]
 
     def run(self) -> None:
-        with self._run.deploys.site() as site, self._forwarding_decision(site):
+        with self._context.deploys.site() as site, self._forwarding_decision(site):
             try:
                 while self.exit_code is None:
                     self._step(site)
@@ -121,7 +96,7 @@ class SiteSwitch(threading.Thread):
                 self._print(str(error))
 
     def _step(self, site: int) -> None:
-        answer = self._run.deploys.request(lambda: self._report(site), self._print, self._run.judging.wait_s)
+        answer = self._context.deploys.request(lambda: self._report(site), self._print, self._context.judging.wait_s)
         self._state, self._aftermath, self._has_failed = answer.state, answer.aftermath, False
         with self._renewing(site):
             for command in answer.commands:
@@ -148,7 +123,7 @@ class SiteSwitch(threading.Thread):
             self._wakeups.get()
             self._has_news.set()
             if self._is_cancelled:
-                self._run.deploys.send(Cancel(site, self._state))
+                self._context.deploys.send(Cancel(site, self._state))
 
         forwarder = threading.Thread(target=forward, daemon=True)
         forwarder.start()
@@ -165,7 +140,7 @@ class SiteSwitch(threading.Thread):
 
         def renew() -> None:
             while not is_done.wait(RENEW_S):
-                self._run.deploys.send(Renew(site, self._state))
+                self._context.deploys.send(Renew(site, self._state))
 
         renewer = threading.Thread(target=renew, daemon=True)
         renewer.start()
@@ -176,21 +151,21 @@ class SiteSwitch(threading.Thread):
             renewer.join()
 
     def _report(self, site: int) -> Report:
-        with self._renewing(site), self._run.listing:
-            listed = in_parallel(self._containers_on, self._run.hosts)
+        with self._renewing(site), self._context.listing:
+            listed = in_parallel(self._containers_on, self._context.hosts)
         reported, lost = list[protocol.Container](), set[int]()
         for number, containers in enumerate(listed):
             if containers is None:
                 lost.add(number)
             else:
                 reported += (_described(number, container) for container in containers if self._is_reported(container))
-        start_s = self._run.start_limit_s(container for containers in listed for container in containers or ())
+        start_s = self._context.start_limit_s(container for containers in listed for container in containers or ())
         engines = Engines(tuple(reported), frozenset(lost), self._has_failed, self._is_cancelled, self._is_approved)
         return Report(site, self._state, replace(self._request, start_s=start_s), engines)
 
     def _containers_on(self, host: Host) -> list[Container] | None:
         try:
-            containers = host.containers(self._run.project, self.name)
+            containers = host.containers(self._context.project, self.name)
             if self._is_holding:
                 containers = [self._probes.checked(host.engine, container) for container in containers]
         except FAILURES:
@@ -205,7 +180,7 @@ class SiteSwitch(threading.Thread):
 
     def _execute(self, command: Command) -> None:
         """MIGRATE and KEEP ask for nothing here: the release has run the migrations, and keeps a history."""
-        hosts = self._run.hosts
+        hosts = self._context.hosts
         match command.verb:
             case Verb.START if self._replacement and self._request.stops_first:
                 self._is_holding = self._replacement.has_old

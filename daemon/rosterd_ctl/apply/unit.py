@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.replacement import Replacement
-from rosterd_ctl.apply.switch import Run
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
@@ -29,10 +29,10 @@ POLL_S: Final = 0.25
 class Unit(Replacement):
     """`earlier` are the sites that this release has switched before."""
 
-    def __init__(self, run: Run, step: Step, locks: Sequence[Lock], earlier: Sequence[Unit]) -> None:
-        super().__init__(run.project, step, locks)
-        self._run, self._probes = run, Probes()
-        self._apps = [Replacement(run.project, app, locks) for app in step.apps]
+    def __init__(self, context: ApplyContext, step: Step, locks: Sequence[Lock], earlier: Sequence[Unit]) -> None:
+        super().__init__(context.project, step, locks)
+        self._context, self._probes = context, Probes()
+        self._apps = [Replacement(context.project, app, locks) for app in step.apps]
         self._upstreams = [unit for unit in earlier if any(self.name in part.step.proxies for part in unit.parts)]
         self._listeners: list[Replacement] = []
         """The apps whose old version accepts connections. Any other may never do so."""
@@ -62,7 +62,7 @@ class Unit(Replacement):
 
     def _await_new(self, app: Replacement) -> None:
         """The site's own health check may pass without the app, and would let requests in too early."""
-        limit_s = self._run.start_limit_s(container for _, container in app.new())
+        limit_s = self._context.start_limit_s(container for _, container in app.new())
         give_up_at = time.monotonic() + limit_s
         while awaited := self._awaited_of(app):
             if self.is_cancelled:
@@ -123,6 +123,6 @@ class Unit(Replacement):
         self._wait_while(lambda: any(map(is_starting, host.containers(self.project, app.name))))
 
     def _wait_while(self, is_early: Callable[[], bool]) -> None:
-        give_up_at = time.monotonic() + self._run.judging.wait_s
+        give_up_at = time.monotonic() + self._context.judging.wait_s
         while is_early() and time.monotonic() < give_up_at:
             time.sleep(POLL_S)

@@ -8,7 +8,6 @@ from typing import Any
 
 import click
 
-from rosterd_ctl.apply.switch import Judging
 from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name, yes_option
 from rosterd_ctl.commands import releases
 from rosterd_ctl.commands.history import show_history
@@ -16,6 +15,7 @@ from rosterd_ctl.commands.releaser import Options
 from rosterd_ctl.commands.snapshots import restore, show
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout
+from rosterd_node.deploy_protocol import Judging
 from rosterd_node.route_syntax import check_path
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.converge import GRACE_S, POLL_S
 from rosterd_ctl.apply.desired import assumed_attempt, running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import running_migrations
@@ -16,7 +17,6 @@ from rosterd_ctl.apply.recovery import recover
 from rosterd_ctl.apply.report import report_recovery, report_release
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
-from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
@@ -37,6 +37,7 @@ from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Reach, former_host, retired_on, returned_hosts, survey
 from rosterd_ctl.transfer.artifacts import Artifacts
+from rosterd_node.deploy_protocol import Judging
 
 FRESH_S: Final = 10.0
 """After a longer build the hosts are read again, since a colleague may have released meanwhile."""
@@ -60,7 +61,7 @@ class Releaser:
         self._targets, self._project, self._options, self._reach = targets, targets.project, options, reach
         self._began_at = time.monotonic()
         self.hosts = reach(targets.urls)
-        self._run = Run(self._project, person, self.hosts, find_balancer(self.hosts), options.judging)
+        self._run = ApplyContext(self._project, person, self.hosts, find_balancer(self.hosts), options.judging)
         self.artifacts = Artifacts(self._project, self.hosts, local)
         self._read_at: float | None = None
         self._served: Serving | None = None

@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from rosterd_ctl.apply.switch import Judging, Run
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, parse_healthcheck
+from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
 
@@ -69,4 +70,4 @@ def test_registrar_lists_a_container_early_only_on_request_and_once(is_asked, la
     ],
 )
 def test_time_for_a_start(wait_s, check, limit_s):
-    assert Run("shop", "ann", [], None, Judging(wait_s)).start_limit_s([starting(**check)]) == limit_s
+    assert ApplyContext("shop", "ann", [], None, Judging(wait_s)).start_limit_s([starting(**check)]) == limit_s

@@ -14,10 +14,10 @@ from http import HTTPStatus
 import click
 from docker.errors import APIError, NotFound
 
+from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import assumed_attempt
-from rosterd_ctl.apply.migration import Migration
+from rosterd_ctl.apply.migration import RunningMigration
 from rosterd_ctl.apply.recovery import recover
-from rosterd_ctl.apply.switch import Judging, Run
 from rosterd_ctl.commands.down import plan, storage
 from rosterd_ctl.commands.down.hosts import ProjectHosts
 from rosterd_ctl.commands.down.presence import Presence
@@ -38,6 +38,7 @@ from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey, survey
 from rosterd_ctl.transfer.artifacts import Artifacts
+from rosterd_node.deploy_protocol import Judging
 from rosterd_node.lock.swap import remove
 
 
@@ -157,7 +158,7 @@ class _Removal:
         for state in self._seen.states:
             for container in state.containers:
                 if container.is_running and plan.kind_of(container, self._seen.history) is Kind.MIGRATION:
-                    Migration(self._hosts[state.name], container).await_end()
+                    RunningMigration(self._hosts[state.name], container).await_end()
 
     def _lock(self) -> Records:
         """It begins with the same host as a release, so that one of the two gets every lock."""
@@ -206,7 +207,7 @@ class _Removal:
         hosts = self._found.hosts
         if records.ledger.attempt.release != records.release.number:
             records.ledger = replace(records.ledger, attempt=assumed_attempt(records.history, self._seen.states))
-        run = Run(self._project, self._person, hosts, self._balancers[0], Judging())
+        run = ApplyContext(self._project, self._person, hosts, self._balancers[0], Judging())
         artifacts = Artifacts(self._project, hosts, lambda: self._stack.enter_context(connect(OWN_ENGINE)))
         result = recover(run, records, artifacts)
         if result.outcome.is_open:
