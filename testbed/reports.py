@@ -14,7 +14,8 @@ from rosterd.proxy.runtime_api.master import OldWorker, Session
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
 from rosterd.reconcile.health import NO_DETAILS
 from rosterd.reconcile.planning.planner import Planned
-from rosterd.reconcile.report import LastReload, Report
+from rosterd.reconcile.state import LastReload
+from rosterd.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import EVERY_NAME, record, table_of
 

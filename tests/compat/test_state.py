@@ -15,7 +15,10 @@ from rosterd.certificates.acme.ledger import Backoff, Ledger, Order
 from rosterd.certificates.acme.schedule import Issued
 from rosterd.certificates.acme.store import Store
 from rosterd.certificates.pem import read_certificate
-from rosterd.reconcile.watches.rollback_file import fields_of, rollbacks_in, stored_in
+try:
+    from rosterd.reconcile.watches.rollback_file import fields_of, rollbacks_in, stored_in
+except ModuleNotFoundError:  # it has moved since 0.6.0
+    from rosterd.steering.rollback_file import fields_of, rollbacks_in, stored_in
 
 folder, ca = Path({folder!r}), "https://ca.test/directory"
 acme, rollbacks = Store(folder), stored_in(folder)

@@ -33,7 +33,7 @@ from rosterd.members.table import EMPTY
 from rosterd.model import Reason, ReasonKind, Reload, Running
 from rosterd.paths import SETTINGS_FILE
 from rosterd.reconcile.planning.planner import Planned
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.settings import AdminSettings, PolicySettings, ServiceSettings
 from testbed import forked_rosterd
 from testbed.members import record, table_of

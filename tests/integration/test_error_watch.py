@@ -13,7 +13,7 @@ import pytest
 
 from rosterd.admin.traffic import SLOT_S, TrafficHistory, TrafficRecorder
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.watches.error_watch import ErrorWatch
+from rosterd.steering.error_watch import ErrorWatch
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 from testbed.balancer import Balancer

@@ -14,9 +14,9 @@ from typing import ParamSpec, TypeVar, cast
 from rosterd.errors import SerfUnreachable
 from rosterd.model import MemberRecord, Nothing, Running, Server
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.releases.ejection import Ejection, Outliers
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
+from rosterd.weights.ejection import Ejection, Outliers
 from testbed.members import record
 from tests.simulation.direct_socket import directly
 from tests.simulation.haproxy import DaemonDied, SimulatedHAProxy

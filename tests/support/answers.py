@@ -12,7 +12,7 @@ from rosterd.api.overview import EVERYTHING, overview_of
 from rosterd.api.status import page_of, server_rows, status_frame
 from rosterd.compat import with_old_fields
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 
 
 def status_answer(report: Report, reading: Reading = NOT_ASKED) -> schema.Status:

@@ -9,7 +9,7 @@ from typing import Any
 
 from rosterd.model import MemberRecord, Running, RunningServer
 from rosterd.policy import PolicyInput, decide
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import table_of
 from testbed.reports import EARLY

@@ -13,7 +13,7 @@ from rosterd.admin.sources import DataSources
 from rosterd.model.member import BalancerState
 from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 

@@ -15,6 +15,7 @@ from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import Rollout
+from rosterd.daemon.wiring import build_control
 from rosterd.errors import ConfigRefused
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.proxy.config_file import ConfigFile
@@ -26,8 +27,8 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.observer import MIN_SERVERS
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.reconciler import Dependencies, Reconciler
-from rosterd.reconcile.report import Report
+from rosterd.reconcile.reconciler import Dependencies
+from rosterd.report import Report
 from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
@@ -175,7 +176,7 @@ class Loop:
             combine_in_process,
             self.clock,
         )
-        self.reconciler = Reconciler(
+        self.control = build_control(
             Dependencies(
                 edits=self.edits,
                 good_template=GoodTemplate(self.directory),
@@ -195,6 +196,7 @@ class Loop:
                 steps=self.steps,
             )
         )
+        self.reconciler = self.control.reconciler
 
     def _record(self, outcome: Outcome, now: float) -> None:
         if not self.decisions or self.decisions[-1][0] is not outcome:
@@ -207,7 +209,7 @@ class Loop:
 
     def report(self) -> Report:
         """Return the state of the loop."""
-        return self.reconciler.report()
+        return self.control.report()
 
     def members(self, *records: MemberRecord, health_score: int = 0, agent: bytes = b"") -> None:
         """Report these members as the newest reply of the agent, whose own member has the name `agent`."""

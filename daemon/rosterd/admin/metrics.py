@@ -27,7 +27,7 @@ from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
 from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.proxy.runtime_api.refusals import Refusals
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.services.canaries import stand_ins
 from rosterd.telemetry.metrics import Metrics
 

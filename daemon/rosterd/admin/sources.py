@@ -30,10 +30,10 @@ from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, OldWorker, by_mast
 from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, Refusals, refusals_in
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, SHOW_TRAFFIC, Reading, TrafficAnswer, traffic_of
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.report import Report
-from rosterd.reconcile.watches.error_watch import ErrorWatch
+from rosterd.report import Report
 from rosterd.serf.rules_query import RuleList
 from rosterd.settings import ProxySettings
+from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.event_loop import in_slices, pause
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics

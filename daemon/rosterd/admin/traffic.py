@@ -16,13 +16,13 @@ from typing import NamedTuple
 from rosterd.api import schema
 from rosterd.api.wording import SPARKLINE_S
 from rosterd.errors import ProxyError
+from rosterd.model.counters import Sample
 from rosterd.model.running import WAIT_SERVER_ID, was_reset
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, ServiceCounters, service_counters_in
 from rosterd.proxy.runtime_api.worker import SHOW_INFO, parse_info
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.report import Report
-from rosterd.reconcile.watches.error_watch import ErrorWatch
-from rosterd.releases.counters import Sample
+from rosterd.report import Report
+from rosterd.steering.error_watch import ErrorWatch
 from rosterd.telemetry.events import EventBuffer
 from rosterd.telemetry.metrics import Metrics
 

@@ -12,7 +12,7 @@ from rosterd.api.acme_wording import remedy_for, sentence
 from rosterd.certificates.acme.schedule import NameStatus, Schedule, State
 from rosterd.certificates.changes import utc_time
 from rosterd.model.member import BalancerState
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd_node import advice
 
 MAX_NAMES: Final = 100

@@ -17,7 +17,7 @@ from rosterd.api.wording import duration
 from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.serf.rules_query import UNKNOWN, RuleList
 from rosterd.services.claims import Claims
 from rosterd.services.rule_digests import digest_of, digest_of_service

@@ -8,7 +8,7 @@ from rosterd.api import schema
 from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
 from rosterd.model import Member
 from rosterd.policy import Category, Decision
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.services.unused_tags import warnings_by_tag
 
 MAX_NAMES = 20

@@ -25,7 +25,7 @@ from rosterd.model import Address, AdminState, Entry, Member, Quarantined, Runni
 from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
-from rosterd.reconcile.report import Report, min_serving
+from rosterd.report import Report, min_serving
 from rosterd.services.canaries import stand_ins, with_main_host
 from rosterd.services.claims import pending_options
 from rosterd.services.routes import DEFAULT, Route, Router

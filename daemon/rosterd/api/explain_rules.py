@@ -7,7 +7,7 @@ from ipaddress import IPv6Address
 from typing import NamedTuple
 
 from rosterd.model import Address
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.services.logins import is_below
 from rosterd.services.resolved_paths import ANYWHERE, is_ambiguous, resolved
 from rosterd.services.routes import Router

@@ -16,7 +16,7 @@ from rosterd.members.flap_damping import points_of
 from rosterd.members.validation import parse_status
 from rosterd.model import Entry, Member, MemberRecord, Quarantined, Status
 from rosterd.proxy.runtime_api.responses import read_address
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.system.files import MIB, parse_json
 from rosterd_node import advice
 

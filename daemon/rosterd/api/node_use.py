@@ -21,7 +21,7 @@ from rosterd.model.running import CheckFailure
 from rosterd.model.server import Options
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 from rosterd_node.sites import further_sites, service_of
 from rosterd_node.tags import is_unhealthy

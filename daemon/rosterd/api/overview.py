@@ -23,8 +23,8 @@ from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Runni
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
-from rosterd.reconcile.report import Report
 from rosterd.releases.degradation import Errors
+from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 
 Labels: TypeAlias = frozenset[Hashable]

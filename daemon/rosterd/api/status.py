@@ -49,10 +49,10 @@ from rosterd.proxy.runtime_api.master import OldWorker
 from rosterd.proxy.runtime_api.stats import Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
-from rosterd.reconcile.report import Report, min_serving
 from rosterd.releases.degradation import Errors
 from rosterd.releases.findings import Outcome
 from rosterd.releases.standing import Progress
+from rosterd.report import Report, min_serving
 from rosterd.services.claims import REMEMBER_S
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings

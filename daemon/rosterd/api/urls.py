@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 
 MAX_URLS: Final = 20

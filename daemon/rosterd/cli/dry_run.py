@@ -52,6 +52,7 @@ from rosterd.errors import (
     SerfError,
     SettingsError,
 )
+from rosterd.haproxy_check import check_texts
 from rosterd.members.table import EMPTY, ROLE, Table, advance, inherit
 from rosterd.model import (
     Address,
@@ -85,18 +86,17 @@ from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile import unauthorized_checks
 from rosterd.reconcile.catalog import declared_once
 from rosterd.reconcile.claims_file import ClaimsFile
-from rosterd.reconcile.haproxy_check import check_texts
 from rosterd.reconcile.planning.diff import PlanningContext
 from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
-from rosterd.releases.canary import withholding
-from rosterd.releases.switch import Steering
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import Claims
 from rosterd.services.liveness import only_connecting
 from rosterd.services.route_map import steered_entries
 from rosterd.services.routes import Route, unintended_default
+from rosterd.services.steering import Steering
+from rosterd.services.table import withholding
 from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import label_of, not_utf8, opened, read_all
@@ -394,7 +394,7 @@ def _planned(situation: PlannerInput, status: Mapping[str, Any]) -> Planned:
 
 async def _refusal(loaded: Settings, desired: Desired, template: str) -> str:
     """Return HAProxy's error about the text; empty if the text is valid."""
-    from rosterd.reconcile.haproxy_check import check_text  # noqa: PLC0415  most plans need no reload
+    from rosterd.haproxy_check import check_text  # noqa: PLC0415  most plans need no reload
 
     try:
         await check_text(loaded.proxy, desired.text, template)

@@ -30,10 +30,10 @@ from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
-from rosterd.releases.switch import NO_STEERING, Steering
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
 from rosterd.services.rule_sets import Rulebook
+from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service

@@ -26,9 +26,11 @@ from rosterd.config.good_overrides import FirstSettings, first_settings
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.daemon.admin_interface import admin_interface
+from rosterd.daemon.control import Control
 from rosterd.daemon.lifecycle import Part, handling_signals, kept_running, notify_alive, run_until_stopped
 from rosterd.daemon.wiring import (
     balancer_states,
+    build_control,
     build_dependencies,
     build_edits,
     build_old_workers,
@@ -39,7 +41,6 @@ from rosterd.daemon.wiring import (
 from rosterd.errors import StateDirTaken
 from rosterd.proxy.runtime_relay import RuntimeRelay
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.reconciler import Reconciler
 from rosterd.recording.recorder import DiskRing, FlightRecorder
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.rules_query import read_lists
@@ -95,13 +96,14 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
     flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
     edits = await build_edits(settings_file, first, renderer, watcher.follow)
     deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
-    reconciler, metrics = Reconciler(deps), deps.journal.metrics
+    control = build_control(deps)
+    reconciler, metrics = control.reconciler, deps.journal.metrics
     old_workers = build_old_workers(settings.proxy, reconciler, metrics)
     stop = asyncio.Event()
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(handling_signals(stop, reconciler))
         readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
-        sources = _data_sources(settings.serf, reconciler, process.history, metrics, readers)
+        sources = _data_sources(settings.serf, control, process.history, metrics, readers)
         await stack.enter_async_context(admin_interface(settings.admin, sources))
         _lock(settings.proxy.state_dir, stack)
         deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
@@ -114,10 +116,10 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         listener, list_parts = member_listener(settings, reconciler)
         parts: tuple[Part, ...] = (
             *list_parts,
-            *serf_parts(settings, reconciler),
+            *serf_parts(settings, control),
             *_runtime_relay(settings.proxy),
             addresses.run,
-            *reconciler.watchers,
+            *control.watchers,
             _traffic_recorder(settings.proxy, sources).run,
             flight_recorder.run,
             old_workers.run,
@@ -131,18 +133,18 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
 
 
 def _data_sources(
-    serf: SerfSettings, reconciler: Reconciler, history: EventBuffer, metrics: Metrics, readers: Readers
+    serf: SerfSettings, control: Control, history: EventBuffer, metrics: Metrics, readers: Readers
 ) -> DataSources:
     return DataSources(
-        reconciler.report,
-        lambda: (reconciler.version, history.count),
+        control.report,
+        lambda: (control.reconciler.version, history.count),
         history,
         metrics,
         *readers,
-        balancers=partial(balancer_states, serf, reconciler.report),
-        refusals=partial(read_refusals, reconciler.rollout.newest.settings.proxy),
+        balancers=partial(balancer_states, serf, control.report),
+        refusals=partial(read_refusals, control.reconciler.rollout.newest.settings.proxy),
         rule_lists=partial(read_lists, partial(ask_balancers, serf.host_port, serf.plain_auth_key)),
-        error_watch=reconciler.errors,
+        error_watch=control.steering.errors,
     )
 
 

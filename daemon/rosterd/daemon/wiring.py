@@ -1,4 +1,4 @@
-"""Builds the reconciler's dependencies and the Serf tasks from the settings."""
+"""Builds the control loop, the features beside it, and the Serf tasks from the settings."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from rosterd.admin.sources import impatient_master
 from rosterd.api.balancers import alive_balancers, own_rules, own_state
 from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
 from rosterd.certificates.admission import Admission, without_https
+from rosterd.certificates.keeper import CertificateKeeper
+from rosterd.certificates.provider import CertificateProvider
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
 from rosterd.config.good_overrides import FirstSettings, GoodOverrides
@@ -24,10 +26,13 @@ from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rule_files import with_usable_rule_files
+from rosterd.daemon.control import Control
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.errors import ProxyError, SettingsError
-from rosterd.model import Address, Snapshot
+from rosterd.haproxy_check import check_server_lines
+from rosterd.members.table import balancers_of
+from rosterd.model import Address, Balancers, Snapshot
 from rosterd.model.member import BalancerState
 from rosterd.model.seed import parse_seed
 from rosterd.proxy.config_file import ConfigFile
@@ -36,16 +41,14 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.claims_file import ClaimsFile
-from rosterd.reconcile.haproxy_check import check_server_lines
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.old_workers import OldWorkers, gone_members
-from rosterd.reconcile.pending_check import why_pending_check_fails
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.reconciler import Dependencies, Reconciler
-from rosterd.reconcile.report import Report
-from rosterd.reconcile.trial_requests import TrialRequests
-from rosterd.reconcile.watches import canary_watch
+from rosterd.reconcile.state import SharedState
+from rosterd.reconcile.watches.counter_feed import COUNTS_WITHIN_S, CounterFeed
 from rosterd.releases import deploy_query
+from rosterd.report import Report
 from rosterd.serf import (
     balancer_query,
     certificates_query,
@@ -63,6 +66,10 @@ from rosterd.serf.rpc import ask_balancers, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfListener, SerfTiming, Subscription
 from rosterd.settings import ProxySettings, SerfSettings, Settings, earlier_stops
+from rosterd.steering import canary_watch
+from rosterd.steering.controller import LoopAccess, SteeringController
+from rosterd.steering.pending_check import why_pending_check_fails
+from rosterd.steering.trial_requests import TrialRequests
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
@@ -113,6 +120,32 @@ def build_dependencies(
     )
 
 
+def build_control(deps: Dependencies) -> Control:
+    """Build the control loop, and hand it the steering of traffic and the certificates.
+
+    These two read the loop in turn. They get functions for that, which they do not call before the loop exists.
+    """
+    state = SharedState(deps.clock())
+    feed = CounterFeed(HAProxySocket(deps.runtime.path, COUNTS_WITHIN_S), state.haproxy, deps.clock)
+    loop = LoopAccess(
+        outcome=lambda: reconciler.decider.outcome,
+        served=lambda: reconciler.decider.served,
+        running_map=lambda: reconciler.planner.running_map(),  # noqa: PLW0108  built below
+        report=lambda: control.report(),  # noqa: PLW0108  built below
+        wake=lambda trigger: reconciler.wake(trigger),  # noqa: PLW0108  built below
+        clock=deps.clock,
+    )
+
+    def balancers() -> Balancers:
+        return balancers_of(state.membership.table, reconciler.decider.own_address)
+
+    steering = SteeringController(deps.edits.rollout, state, feed, loop)
+    certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
+    reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
+    control: Control = Control(reconciler, steering, certificates, feed, deps.clock)
+    return control
+
+
 def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Metrics) -> OldWorkers:
     """Build the part that ends old workers, by the settings that HAProxy was last proven to run."""
     rollout, haproxy = reconciler.rollout, reconciler.haproxy
@@ -131,17 +164,18 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
     )
 
 
-def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Answer]:
+def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
+    reconciler = control.reconciler
 
     async def state(_: bytes) -> bytes:
-        now = reconciler.report()  # here, since the loop changes what it reads
+        now = control.report()  # here, since the loop changes what it reads
         # With thousands of servers the digests take a while, so a thread makes them.
         return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(now)))
 
     async def close(name: str, services: Sequence[str]) -> None:
-        names = server_names(reconciler.report(), name)
+        names = server_names(control.report(), name)
         for worker in await read_workers(master, names, services):
-            wanted = wanted_servers(reconciler.report(), names, services)
+            wanted = wanted_servers(control.report(), names, services)
             busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
             if servers := busy.keys() - wanted:
                 await close_sessions(master, worker, servers)
@@ -150,16 +184,16 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
 
     async def use(payload: bytes, *, closes: bool = False) -> bytes:
         name, services = server_use_query.asked_in(payload)
-        if reasons := reconciler.report().not_ready:
+        if reasons := control.report().not_ready:
             return server_use_query.refusal_of("; ".join(reasons))
         try:
             if closes:
                 await close(name, services)
-            workers = await read_workers(master, server_names(reconciler.report(), name), services)
+            workers = await read_workers(master, server_names(control.report(), name), services)
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
-        report, settings = reconciler.report(), reconciler.rollout.last_good_or_candidate.settings
+        report, settings = control.report(), reconciler.rollout.last_good_or_candidate.settings
         timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
         found = use_of(report, timing, workers, name, services)
         failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
@@ -169,16 +203,16 @@ def balancer_answers(reconciler: Reconciler, master: Master) -> Mapping[str, Ans
         forget_query.QUERY: partial(_forget, reconciler),
         host_query.QUERY: partial(_services_of_host, reconciler),
         balancer_query.QUERY: state,
-        rules_query.QUERY: partial(_rules, reconciler),
-        certificates_query.QUERY: reconciler.acme.answer_peer,
+        rules_query.QUERY: partial(_rules, control),
+        certificates_query.QUERY: control.certificates.acme.answer_peer,
         server_use_query.QUERY: use,
         server_use_query.CLOSE: partial(use, closes=True),
-        canary_watch.QUERY: reconciler.canaries.answer,
+        canary_watch.QUERY: control.steering.canaries.answer,
     }
 
 
-async def _rules(reconciler: Reconciler, payload: bytes) -> bytes:
-    return rules_query.page_of(own_rules(reconciler.report()), payload)
+async def _rules(control: Control, payload: bytes) -> bytes:
+    return rules_query.page_of(own_rules(control.report()), payload)
 
 
 async def _services_of_host(reconciler: Reconciler, payload: bytes) -> bytes:
@@ -215,26 +249,26 @@ def subscription(serf: SerfSettings, listener: SerfListener) -> Subscription:
     )
 
 
-def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
+def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
     """Yield the other parts that talk to the Serf agent, each with connections of its own."""
     serf, timing = settings.serf, _timing(settings.serf)
-    auth_key = serf.plain_auth_key
+    auth_key, reconciler = serf.plain_auth_key, control.reconciler
 
     def latest_snapshot() -> Snapshot | None:
         return reconciler.agent.snapshot
 
     async def tell_of_rollback(payload: bytes) -> None:
-        if len(names := alive_balancers(reconciler.report())) > 1:
+        if len(names := alive_balancers(control.report())) > 1:
             await ask_balancers(serf.host_port, auth_key, canary_watch.QUERY, payload, names, BALANCERS_WITHIN_S)
 
-    yield partial(reconciler.canaries.tell, tell_of_rollback)
+    yield partial(control.steering.canaries.tell, tell_of_rollback)
 
     async def ask_for_certificates(payload: bytes) -> Mapping[Address, bytes | None]:
-        alive, query = alive_balancers(reconciler.report()), certificates_query.QUERY
+        alive, query = alive_balancers(control.report()), certificates_query.QUERY
         responses = await ask_balancers(serf.host_port, auth_key, query, payload, alive, BALANCERS_WITHIN_S)
         return {address: responses.get(name) for name, address in alive.items()}
 
-    yield partial(reconciler.acme.follow_peers, ask_for_certificates)
+    yield partial(control.certificates.acme.follow_peers, ask_for_certificates)
     yield AntiEntropy(
         address=serf.host_port,
         auth_key=auth_key,
@@ -252,15 +286,15 @@ def serf_parts(settings: Settings, reconciler: Reconciler) -> Iterator[Part]:
         is_agent_up=lambda: not reconciler.agent.reachability.error,
         retry_s=serf.backoff_first_s,
     )
-    answers = balancer_answers(reconciler, impatient_master(settings.proxy))
+    answers = balancer_answers(control, impatient_master(settings.proxy))
     yield responder(answers={**answers, maintenance_query.QUERY: maintenance.answer}).run
     # A watch asks many times a second. On a busy machine, the wait of its own deploy would starve behind it.
     trials = TrialRequests(
-        reconciler.deploys, reconciler.report, lambda: reconciler.rollout.last_good_or_candidate.services
+        control.steering.deploys, control.report, lambda: reconciler.rollout.last_good_or_candidate.services
     )
     of_releases = {
-        watch_query.QUERY: reconciler.watches.answer,
-        deploy_query.QUERY: reconciler.deploys.answer,
+        watch_query.QUERY: control.steering.watches.answer,
+        deploy_query.QUERY: control.steering.deploys.answer,
         deploy_query.TRY: trials.answer,
     }
     yield responder(answers=of_releases, user_events=()).run

@@ -6,11 +6,11 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final
 
+from rosterd.model.counters import BACKEND, Reading
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.runtime_api.responses import garbled, last_line
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, counters_in
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.releases.counters import BACKEND, Reading
 from rosterd.system.event_loop import in_slices
 
 MAX_SINGLE_QUESTIONS: Final = 20

@@ -23,9 +23,8 @@ from rosterd.model import AdminState, Member, Server, ServerKey
 from rosterd.policy import ServersByBackend
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.features import TrafficSteering
 from rosterd.reconcile.heir_checks import Heir
-from rosterd.reconcile.watches.canary_watch import CanaryWatch
-from rosterd.releases.canary import withholding
 from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
 from rosterd.services.closed_projects import without_closed_projects
 from rosterd.services.declarers import Declarers, Demand
@@ -36,7 +35,7 @@ from rosterd.services.parts import divide, parts_of, with_shared_maintenance
 from rosterd.services.permits import Permits
 from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.spec import ServiceSettings
-from rosterd.services.table import ServiceError, ServiceTable, Source
+from rosterd.services.table import ServiceError, ServiceTable, Source, withholding
 from rosterd.services.unused_tags import TagCheck, UnusedTags, warnings_by_tag
 from rosterd.settings.schema import effective_service
 from rosterd.system.event_loop import LongSteps
@@ -108,8 +107,10 @@ def _without_unprotected(table: ServiceTable, tags: TagCheck, members: Table, se
 
 
 class Catalog:
-    def __init__(self, rollout: Rollout, file: ClaimsFile, canaries: CanaryWatch, steps: LongSteps, now: float) -> None:
-        self._rollout, self._file, self._canaries, self._steps = rollout, file, canaries, steps
+    def __init__(
+        self, rollout: Rollout, file: ClaimsFile, steering: TrafficSteering, steps: LongSteps, now: float
+    ) -> None:
+        self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
         self.unauthorized = frozenset[str]()
         """An input, which `unauthorized_checks` owns."""
         self.in_maintenance = frozenset[str]()
@@ -189,7 +190,7 @@ class Catalog:
             table = with_shared_maintenance(table, each.settlement.claims, self.in_maintenance)
             if each.revision.settings.proxy.check_after_401 == "connect":
                 table = only_connecting(table, self.unauthorized)
-            if (table := withholding(table, self._canaries.withheld(configured))) != each.revision.table:
+            if (table := withholding(table, self._steering.withheld_canaries(configured))) != each.revision.table:
                 each.revision = each.revision.with_services(table)
         return [each.revision for each in self._settled]
 

@@ -40,7 +40,7 @@ from rosterd.proxy.config_text.diagnostics import KnownWarnings, explain
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.reconcile.journal import added_lines, removed_lines, shown_reasons
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.report import LastReload
+from rosterd.reconcile.state import LastReload
 from rosterd.settings import ReloadSettings
 from rosterd.system.process import free_memory_ratio
 from rosterd.system.timing import Debounce, DebounceTimes, backoff

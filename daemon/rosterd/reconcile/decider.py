@@ -26,7 +26,7 @@ from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.releases.switch import NO_STEERING
+from rosterd.services.steering import NO_STEERING
 from rosterd.system.event_loop import LongSteps
 
 log = structlog.get_logger(__name__)

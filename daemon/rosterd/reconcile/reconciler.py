@@ -8,8 +8,6 @@ restart of either side needs no special handling: the next pass finds the differ
 from __future__ import annotations
 
 import asyncio
-import os
-import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -18,9 +16,6 @@ from typing import Any
 
 import structlog
 
-from rosterd import __version__
-from rosterd.certificates.acme.manager import AcmeManager
-from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.config.edits import Edits
 from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.incremental_renderer import IncrementalRenderer
@@ -28,7 +23,7 @@ from rosterd.config.last_good import GoodTemplate
 from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, Rollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
-from rosterd.members.table import Table, balancers_of
+from rosterd.members.table import Table
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
@@ -39,6 +34,7 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.config_updater import ConfigUpdater
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
+from rosterd.reconcile.features import Certificates, TrafficSteering
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
@@ -47,21 +43,13 @@ from rosterd.reconcile.overdue_checks import OverdueChecks
 from rosterd.reconcile.planning.diff import is_settled
 from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
-from rosterd.reconcile.report import Report
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
-from rosterd.reconcile.state import AgentState, HAProxyState, Membership
+from rosterd.reconcile.state import AgentState, SharedState
 from rosterd.reconcile.unauthorized_checks import UnauthorizedChecks
-from rosterd.reconcile.watches.canary_watch import CanaryWatch
-from rosterd.reconcile.watches.counter_feed import COUNTS_WITHIN_S, CounterFeed
-from rosterd.reconcile.watches.deploy_watch import Scene
-from rosterd.reconcile.watches.deploys import Deploys, Surroundings
-from rosterd.reconcile.watches.error_watch import ErrorWatch
-from rosterd.reconcile.watches.release_watch import ReleaseWatches
+from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.reconcile.watches.zone_watch import RoundTrips
 from rosterd.reconcile.weighting import Weighting
-from rosterd.releases.switch import Steering
 from rosterd.services.removals import removed_services
-from rosterd.settings.digest import settings_digest
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.trace import Word
@@ -113,18 +101,24 @@ class Dependencies:
 class Reconciler:
     """Keeps one HAProxy in step with the cluster. The stages hold the state; this class holds their order."""
 
-    def __init__(self, deps: Dependencies) -> None:
+    def __init__(
+        self,
+        deps: Dependencies,
+        state: SharedState,
+        feed: CounterFeed,
+        steering: TrafficSteering,
+        certificates: Certificates,
+    ) -> None:
         self._deps, self._clock, self._steps = deps, deps.clock, deps.steps
         self._edits, self._journal, self._notifier = deps.edits, deps.journal, deps.notifier
+        self._steering, self._certificates = steering, certificates
+        self.agent = agent = state.agent
+        self.haproxy = haproxy = state.haproxy
+        self.membership = membership = state.membership
         self.rollout = rollout = deps.edits.rollout
         self.wakeup = asyncio.Event()
         """Set to ask for another pass within the current trace; `wake` also records a trigger."""
         clock, metrics = deps.clock, deps.journal.metrics
-
-        # State that several stages read, each with its only writer.
-        self.agent = agent = AgentState(clock())  # agent_listener
-        self.haproxy = haproxy = HAProxyState(clock())  # observer
-        self.membership = membership = Membership()  # decider
 
         self.agent_listener = AgentListener(agent, metrics, self.wake, clock)
         self.planner = Planner(rollout, membership)
@@ -141,15 +135,7 @@ class Reconciler:
             clock=clock,
         )
         self.health = HealthHistory()
-        self.feed = CounterFeed(HAProxySocket(deps.runtime.path, COUNTS_WITHIN_S), haproxy, clock)
-        self.errors = ErrorWatch()
-        self.canaries = CanaryWatch(
-            rollout, haproxy, membership, lambda: self.decider.served, partial(self.wake, "poll")
-        )
-        around = Surroundings(self._scene, self.planner.running_map, partial(self.wake, "operator"), clock)
-        self.deploys = Deploys(rollout.last_good_or_candidate.settings.proxy.state_dir, self.feed, self.errors, around)
-        self.watches = ReleaseWatches(self.feed, self.report, self.planner.running_map, partial(self.wake, "operator"))
-        self.catalog = Catalog(rollout, deps.claims_file, self.canaries, deps.steps, clock())
+        self.catalog = Catalog(rollout, deps.claims_file, steering, deps.steps, clock())
         self.heirs = HeirChecks(deps.own_check, self._may_reach, partial(self.wake, "poll"))
         self.decider = Decider(
             agent=agent,
@@ -165,7 +151,7 @@ class Reconciler:
             membership=membership,
             haproxy=haproxy,
             rollout=rollout,
-            feed=self.feed,
+            feed=feed,
             round_trips=deps.round_trips,
             own_check=deps.own_check,
             wake=partial(self.wake, "poll"),
@@ -175,8 +161,6 @@ class Reconciler:
             socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
         )
         self.unauthorized = UnauthorizedChecks(deps.runtime, rollout.newest.settings.proxy.state_dir)
-        self.certificates = CertificateKeeper(deps.runtime, clock, time.time)
-        self.acme = AcmeManager(self.certificates, lambda: balancers_of(membership.table, self.decider.own_address))
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.config_updater = ConfigUpdater(
             installer=deps.installer,
@@ -188,8 +172,8 @@ class Reconciler:
         )
 
         self.version = 0
-        """Changes whenever `report` may have."""
-        self._startup = _Startup(agent, rollout, clock())
+        """Changes whenever the state of the loop may have."""
+        self.startup = Startup(agent, rollout, clock())
         self._pass_began_at: float | None = None
         self._inputs_read_at = clock()
         self._is_stale = False
@@ -256,7 +240,7 @@ class Reconciler:
     def _take_edits(self) -> None:
         if self._must_reread:
             self._must_reread = False
-            if self._startup.is_complete:
+            if self.startup.is_complete:
                 self._notifier.reloading()
             self._edits.read_anyway()
             self.config_updater.on_edit()
@@ -264,7 +248,7 @@ class Reconciler:
             self._inputs_read_at = self._edits.read_at
             self._journal.begin("file")
             self.config_updater.on_edit()
-        if self._startup.is_complete and not self._edits.are_under_way:
+        if self.startup.is_complete and not self._edits.are_under_way:
             self._notifier.ready()
 
     async def _track_health(self, now: float) -> None:
@@ -273,7 +257,7 @@ class Reconciler:
             return
         tried = {service: each.panic_mode.tried for service, each in self.weighting.weights.items()}
         self.health.stand_ins = self.rollout.last_good_or_candidate.stand_ins
-        see = partial(self.health.see, running, decision.backends, now, tried, self._check_details)
+        see = partial(self.health.see, running, decision.backends, now, tried, self.check_details)
         changes = await self._steps.run(see)
         if changes and newest is not None:
             changes = tuple(without_unwanted(changes, newest.decision.backends))
@@ -292,8 +276,7 @@ class Reconciler:
         outcome = await self._decide(now)
         if outcome is None:
             return None
-        await self.acme.prepare(outcome.revision.settings)
-        await self.certificates.prepare(outcome.revision.settings)
+        await self._certificates.prepare(outcome.revision.settings)
         return await self._commit(outcome, now)
 
     async def _decide(self, now: float) -> Outcome | None:
@@ -336,17 +319,9 @@ class Reconciler:
 
     def _steer(self, now: float) -> None:
         """Take what deploys and watches ask for. A deploy depends on the health of servers, so that is polled often."""
-        scene = self._scene()
-        parts = self.deploys.steer(scene), self.watches.steer(scene, now), self.canaries.steer()
-        self.decider.steering = Steering.joined(parts)
-        self.errors.distorted = self.deploys.services_with_fallback
-        if self.deploys.is_moving:
+        self.decider.steering = self._steering.steer(now)
+        if self._steering.needs_fast_polls:
             self.polls.request_in_quiet(DEPLOY_POLL_S, self.haproxy.running, now)
-
-    def _scene(self) -> Scene:
-        revision, outcome = self.rollout.last_good_or_candidate, self.decider.outcome
-        config = outcome.desired.contents if outcome else None
-        return Scene(self.membership.table, revision.table.services, revision.settings, self.haproxy.running, config)
 
     def _knows_enough(self, now: float) -> bool:
         """The first decision waits for both sides, so that it removes no server that HAProxy already runs."""
@@ -355,7 +330,7 @@ class Reconciler:
             return True
         if not has_members and not has_haproxy and self.config_updater.has_file:
             return False  # nothing is known that could improve on the file
-        return self._startup.has_waited_enough(now)
+        return self.startup.has_waited_enough(now)
 
     async def _commit(self, outcome: Outcome, now: float) -> Goal:
         """Return the goal of the pass, and remember only what is proven: an edit on trial may yet be rejected."""
@@ -364,7 +339,7 @@ class Reconciler:
             self.decider.commit(proven)
             self.observer.note_desired(proven)
             removed = removed_services(self.membership.table, self.catalog.claims)
-            self.acme.want(proven.revision.settings, proven.revision.services, removed)
+            self._certificates.want(proven.revision.settings, proven.revision.services, removed)
             self._deps.record(proven, now)
         return goal
 
@@ -381,7 +356,7 @@ class Reconciler:
             refused=self.updater.refused_by(running.pid) if running else {},
             by_reload=self.updater.prefers_reload,
             silence=self.observer.silence.reason,
-            certificate=self.certificates.reason_to_reload(running.pid) if running else "",
+            certificate=self._certificates.reason_to_reload(running.pid) if running else "",
             polled_at=self.observer.polled_at,
             lost_checks=self.overdue.take_lost(),
         )
@@ -424,7 +399,7 @@ class Reconciler:
         config_updater.cancel_reload()
         if plan is None:  # HAProxy is away, and will start from the file
             has_servers = self.decider.has_inherited or any(outcome.decision.lines.values())
-            if has_servers or not (config_updater.has_file or self._startup.awaits_servers(self._clock())):
+            if has_servers or not (config_updater.has_file or self.startup.awaits_servers(self._clock())):
                 await config_updater.write_now(outcome)
         elif isinstance(plan, Nothing):
             await self._on_converged(planned, outcome)
@@ -476,7 +451,7 @@ class Reconciler:
     async def _work_toward_reload(self, plan: Reload, step: Plan, goal: Goal) -> None:
         """Reload once that is due, which may take minutes. Until then, `step` keeps the last good revision current."""
         outcome, proven = goal.outcome, goal.proven
-        is_first = not self._startup.is_complete and self.agent.snapshot is not None
+        is_first = not self.startup.is_complete and self.agent.snapshot is not None
         at_once = is_first or self.rollout.goes_back
         self.config_updater.request_reload(outcome.desired, at_once=at_once, quiet_s=self._quiet_s())
         if proven is not None and (running := self.haproxy.running) is not None:
@@ -537,10 +512,10 @@ class Reconciler:
         if planned.futile:
             return  # a reload has failed to make HAProxy run this configuration, so nothing is proven
         await self._prove(outcome)
-        if not self._startup.is_complete and self.agent.snapshot is not None and self.haproxy.running is not None:
-            self._startup.is_complete = True
+        if not self.startup.is_complete and self.agent.snapshot is not None and self.haproxy.running is not None:
+            self.startup.is_complete = True
             self._notifier.ready()
-            after_s = round(self._clock() - self._startup.began_at, 3)
+            after_s = round(self._clock() - self.startup.began_at, 3)
             log.info("daemon.ready", servers=self.decider.server_count, after_s=after_s)
             table = self.membership.table  # that of the outcome may be an earlier, equal one
             await self._steps.run(partial(_indexes_of, table, outcome), len(table.entries))
@@ -592,7 +567,7 @@ class Reconciler:
 
     def seconds_to_next_pass(self) -> float:
         now, decision = self._clock(), self.decider.decision
-        deadlines = decision.review_at if decision else None, self._stale_at, self._startup.first_file_at
+        deadlines = decision.review_at if decision else None, self._stale_at, self.startup.first_file_at
         times = [self.polls.due_at, *(at for at in deadlines if at is not None and at > now)]
         if (deploy_at := self.config_updater.due_at) is not None:
             times.append(deploy_at)
@@ -639,7 +614,7 @@ class Reconciler:
     def reread(self) -> None:
         """Read settings and template again, even rejected ones: what they lacked may exist now."""
         self._must_reread = True
-        self.acme.retry()
+        self._certificates.retry()
         self.wake("file")
 
     def override_guard(self) -> None:
@@ -649,16 +624,7 @@ class Reconciler:
     @property
     def watchers(self) -> tuple[Callable[[], Coroutine[Any, Any, None]], ...]:
         """The tasks that wake the loop when one of its inputs changes. Each runs until it is cancelled."""
-        wake = partial(self.wake, "file")
-        return (
-            partial(self._edits.run, wake),
-            partial(self.certificates.run, wake),
-            self.acme.run,
-            self.acme.run_checks,
-            partial(self.feed.serve, self.canaries),
-            partial(self.feed.serve, self.deploys),
-            *self.weighting.watchers,
-        )
+        return partial(self._edits.run, partial(self.wake, "file")), *self.weighting.watchers
 
     @property
     def is_alive(self) -> bool:
@@ -668,65 +634,6 @@ class Reconciler:
         proxy = self.rollout.newest.settings.proxy
         max_s = 2 * proxy.validate_timeout_s + proxy.reload_timeout_s + MAX_REQUESTS_PER_PASS * proxy.socket_timeout_s
         return self._clock() < self._pass_began_at + max_s
-
-    def report(self) -> Report:
-        agent, haproxy, decider, config_updater = self.agent, self.haproxy, self.decider, self.config_updater
-        revision = self.rollout.last_good_or_candidate
-        settings = revision.settings
-        return Report(
-            version=__version__,
-            pid=os.getpid(),
-            now=self._clock(),
-            started_at=self._startup.began_at,
-            complete=self._startup.is_complete,
-            table=self.membership.table,
-            decision=decider.decision,
-            view=decider.outcome.view if decider.outcome else None,
-            weights=self.weighting.weights,
-            planned=self.planner.planned,
-            template_servers=self.membership.template_servers,
-            refused=self.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
-            desired=decider.generation,
-            on_disk=config_updater.generation,
-            running=haproxy.running,
-            runs=haproxy.generation,
-            health=self.health.servers,
-            check_details=self._check_details,
-            health_score=agent.health_score,
-            own_address=decider.own_address,
-            encrypted=agent.snapshot.encrypted if agent.snapshot else None,
-            host_problems=agent.snapshot.host_problems if agent.snapshot else (),
-            limits=settings.policy,
-            agent_since=agent.reachability.since,
-            agent_error=agent.reachability.error,
-            proxy_since=haproxy.reachability.since,
-            proxy_error=haproxy.reachability.error,
-            revision_error=self.rollout.error,
-            action_error=config_updater.error,
-            config_file_pending=config_updater.is_write_pending,
-            departed=self.planner.transitions.departed,
-            penalties=self.membership.penalties,
-            services=revision.table.services,
-            in_maintenance=decider.in_maintenance,
-            service_table=revision.table,
-            rollbacks=self.canaries.rollbacks,
-            deploys=self.deploys.progress(),
-            set_aside=decider.steering.aside,
-            claims=self.catalog.claims if settings.declared else None,
-            unused_tags=self.catalog.unused_tags,
-            http_bind=settings.client_binds,
-            settings_digest=settings_digest(settings),
-            tls=settings.tls,
-            unrouted=settings.proxy.unrouted,
-            keeps_counters=settings.proxy.keep_counters,
-            certificates=self.certificates.files,
-            acme=self.acme.schedule(),
-            time_of_day=self.certificates.time_of_day(),
-            check_interval_factors=decider.check_interval_factors,
-            reloads=config_updater.reloads,
-            reloads_failed=config_updater.reloads_failed,
-            last_reload=config_updater.last_reload,
-        )
 
     @property
     def _status_line(self) -> str:
@@ -740,7 +647,7 @@ class Reconciler:
         return "; ".join((f"{self.decider.server_count} servers", *problems))
 
     @property
-    def _check_details(self) -> CheckDetails:
+    def check_details(self) -> CheckDetails:
         requests = self.rollout.last_good_or_candidate.check_requests
         members = self.membership.table.entries
         return CheckDetails(requests, self.observer.check_statuses, self.overdue.out, members, self.catalog.claims)
@@ -765,7 +672,7 @@ def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
     )
 
 
-class _Startup:
+class Startup:
     """The bounded waits of a daemon that has just started."""
 
     def __init__(self, agent: AgentState, rollout: Rollout, now: float) -> None:

@@ -471,3 +471,21 @@ class Silence:
             return Silence(since, _HANGS if now >= since + IDLE_AFTER_S else "")
         patience_s, reason = (GONE_AFTER_S, _SOCKET_LOST) if is_gone else (UNRESPONSIVE_AFTER_S, _HANGS)
         return Silence(since, reason if now >= since + patience_s else "")
+
+
+@dataclass(frozen=True, slots=True)
+class LastReload:
+    """The last reload that was tried. `error` is empty when it was proven; times are monotonic seconds."""
+
+    at: float
+    reasons: tuple[str, ...]
+    error: str
+
+
+class SharedState:
+    """The state that several stages read, and that the features beside the loop may read too."""
+
+    def __init__(self, now: float) -> None:
+        self.agent = AgentState(now)
+        self.haproxy = HAProxyState(now)
+        self.membership = Membership()

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import structlog
 
-from rosterd.releases.ejection import Ejection
 from rosterd.telemetry.events import MAX_LISTED, MAX_SINGLE_SERVERS
 from rosterd.weights.effective import Weights
+from rosterd.weights.ejection import Ejection
 from rosterd.weights.panic_mode import PanicMode
 from rosterd.weights.zones import Zone
 

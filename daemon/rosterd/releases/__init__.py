@@ -1,9 +1,8 @@
 """What servers have answered, and what follows from it. Pure.
 
-`counters` turns HAProxy's counters into samples, and has the one definition of an error. The rules are kept apart,
-since they answer different questions:
+`model/counters` turns HAProxy's counters into samples, and has the one definition of an error. The rules are kept
+apart, since they answer different questions:
 
-- `ejection`: does one server fail far more requests than its peers?
 - `degradation`: do the clients of a service get too many errors?
 - `comparison`: are some servers worse than the others that serve beside them? `split` makes that fair, and `canary`
   acts on it.
@@ -12,7 +11,7 @@ since they answer different questions:
 - `rehearsal`: does a new version serve a page and its files, before it gets a visitor?
 
 `deploy` is the state machine of a site's deploy. It reads `containers`, and each balancer's `standing` by the
-`deploy_query`. `switch` says who gets the requests in each of its phases. `reconcile/watches` feeds all of these.
+`deploy_query`. `switch` says who gets the requests in each of its phases. The package `steering` feeds all of these.
 Its client keeps the `deploy_state`, and speaks `rosterd_node.deploy_protocol` or the words of the `script`.
 `startup` limits its wait for containers, and `pause` measures what holding the requests has cost.
 """

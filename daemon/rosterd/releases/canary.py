@@ -16,10 +16,9 @@ from math import log
 from typing import Final, NamedTuple
 
 from rosterd.model import Member
+from rosterd.model.counters import NOTHING, Sample, total
 from rosterd.releases.comparison import ODDS, Batches, Comparison, Judgement
-from rosterd.releases.counters import NOTHING, Sample, total
 from rosterd.services.spec import ServiceSettings
-from rosterd.services.table import ServiceTable
 from rosterd_node.tags import HEALTH, REGISTRAR
 
 RECENT: Final = 1000
@@ -106,13 +105,3 @@ def withheld(services: Iterable[ServiceSettings], rollbacks: Mapping[str, Rollba
         for each in rolled_back
         if rollbacks[each.name].release.percent == each.canary_percent and each.canary_of in up
     }
-
-
-def withholding(table: ServiceTable, canaries: Collection[str]) -> ServiceTable:
-    """Return the table with these canaries at 0 %, which is all that later stages know of a rollback."""
-    if not canaries:
-        return table
-    configured, *others = table.sources
-    zero = {"canary_percent": 0.0}
-    services = tuple(each.model_copy(update=zero) if each.name in canaries else each for each in configured.services)
-    return ServiceTable((replace(configured, services=services), *others))

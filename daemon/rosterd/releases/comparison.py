@@ -18,8 +18,8 @@ from enum import StrEnum
 from math import log
 from typing import Final
 
+from rosterd.model.counters import NOTHING, Sample, total
 from rosterd.releases import error_rates
-from rosterd.releases.counters import NOTHING, Sample, total
 from rosterd.releases.error_rates import ENOUGH
 
 FACTOR: Final = 4

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from math import sqrt
 from typing import Final
 
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
 
 WINDOW_S: Final = 60.0
 MIN_ERRORS: Final = 5

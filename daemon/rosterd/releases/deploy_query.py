@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from rosterd.escaping import printable
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
 from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.rehearsal import Tried, compare_statuses
 from rosterd.releases.standing import Conflict, Standing

@@ -9,7 +9,7 @@ from __future__ import annotations
 from math import lgamma
 from typing import Final, NamedTuple
 
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
 
 MIN_ERRORS: Final = 3
 MIN_FACTOR: Final = 2

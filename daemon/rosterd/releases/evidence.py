@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
-from rosterd.releases.counters import NOTHING, Sample, increases, total
+from rosterd.model.counters import NOTHING, Sample, increases, total
 from rosterd.releases.findings import Outcome
 from rosterd.releases.routes import Answered, Retried, Route, Sent, event_in, is_error, is_served
 

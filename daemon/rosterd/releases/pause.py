@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from rosterd.model import ServerKey
+from rosterd.model.counters import BACKEND, Counters
 from rosterd.model.running import WAIT_SERVER
-from rosterd.releases.counters import BACKEND, Counters
 from rosterd.releases.findings import Outcome
 from rosterd.releases.routes import Answered, event_in, is_error
 

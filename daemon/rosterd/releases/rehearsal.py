@@ -1,6 +1,6 @@
 """What a page needs, and whether the new version serves it worse than the old one. Pure.
 
-`reconcile/browser` makes the requests.
+`steering/browser` makes the requests.
 """
 
 from __future__ import annotations

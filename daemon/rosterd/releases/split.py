@@ -15,9 +15,9 @@ from itertools import accumulate
 from typing import Final
 
 from rosterd.model import ServerKey
-from rosterd.releases.counters import Reading, Sample, Tally, increases, total
-from rosterd.releases.switch import NO_STEERING, Steering
+from rosterd.model.counters import Reading, Sample, Tally, increases, total
 from rosterd.services.route_map import LOTS, PATHS, SPLIT, USES
+from rosterd.services.steering import NO_STEERING, Steering
 
 TABLE: Final = "rosterd:paths"
 

@@ -12,15 +12,16 @@ from __future__ import annotations
 
 from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from enum import Enum, IntEnum
 from hashlib import blake2b
-from itertools import chain, cycle
+from itertools import cycle
 from typing import Final
 
-from rosterd.model import AdminState, Backend, Member, RunningServer, ServerKey
+from rosterd.model import AdminState, Member, RunningServer, ServerKey
 from rosterd.releases.routes import ID, NO_RESPONSE, is_error
 from rosterd.services.route_map import FALLBACK, PROBE, SWITCH, TRIAL, USES, Entry
+from rosterd.services.steering import NO_STEERING, Steering
 from rosterd_node.tags import REGISTRAR
 
 IDENTITY_LENGTH: Final = 4
@@ -138,40 +139,6 @@ class Seat:
     def can_stand_in(self) -> bool:
         """No check runs in maintenance, which is how a service with sticky cookies sets a server aside."""
         return self.is_ready and self.server is not None and (self.server.up or self.server.may_return)
-
-
-@dataclass(frozen=True, slots=True)
-class Steering:
-    """What releases ask of HAProxy for the time being: servers without weight, in a state each, and map entries."""
-
-    aside: Mapping[ServerKey, AdminState] = field(default_factory=dict)
-    entries: tuple[Entry, ...] = ()
-    returning: frozenset[ServerKey] = frozenset()
-    """Old servers that a rollback needs at once. They have answered all along, so they await no new check."""
-
-    @classmethod
-    def joined(cls, parts: Iterable[Steering]) -> Steering:
-        parts = tuple(parts)
-        aside = {key: state for part in parts for key, state in part.aside.items()}
-        entries = dict(chain.from_iterable(part.entries for part in parts))
-        return cls(aside, tuple(entries.items()), frozenset().union(*(part.returning for part in parts)))
-
-    def applied_to(self, backends: tuple[Backend, ...]) -> tuple[Backend, ...]:
-        """Return the backends with the servers set aside. One that takes no traffic anyway stays as it is."""
-        if not self.aside:
-            return backends
-        return tuple(map(self._applied_to, backends))
-
-    def _applied_to(self, backend: Backend) -> Backend:
-        changes = {}
-        for (service, name), state in self.aside.items():
-            server = backend.by_name.get(name) if service == backend.service else None
-            if server is not None and server.state is AdminState.READY:
-                changes[name] = replace(server, weight=0, state=state)
-        return backend.with_servers(changes, ()) if changes else backend
-
-
-NO_STEERING: Final = Steering()
 
 
 def idle_side(phase: Phase) -> Side | None:

@@ -14,7 +14,7 @@ from math import exp, log
 from shlex import quote
 from typing import Final
 
-from rosterd.releases.counters import NOTHING, Sample, total
+from rosterd.model.counters import NOTHING, Sample, total
 from rosterd.releases.error_rates import (
     ENOUGH,
     MIN_REFUSALS,

@@ -7,8 +7,8 @@ one bad tag holds up no other site.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from rosterd.model import ServerKey
@@ -79,3 +79,13 @@ class ServiceTable:
         """The members that have no server in a service, because what they declare is refused."""
         barring = (error for error in self.errors if error.bars)
         return frozenset((each.service, name) for each in barring for name in each.members if name not in each.spared)
+
+
+def withholding(table: ServiceTable, canaries: Collection[str]) -> ServiceTable:
+    """Return the table with these canaries at 0 %, which is all that later stages know of a rollback."""
+    if not canaries:
+        return table
+    configured, *others = table.sources
+    zero = {"canary_percent": 0.0}
+    services = tuple(each.model_copy(update=zero) if each.name in canaries else each for each in configured.services)
+    return ServiceTable((replace(configured, services=services), *others))

@@ -25,8 +25,8 @@ from typing import Final, NamedTuple
 
 from rosterd.model import AdminState, Backend, Entry, Member, RunningServer, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd.releases.ejection import Ejection
 from rosterd.settings import ServiceSettings
+from rosterd.weights.ejection import Ejection
 from rosterd.weights.panic_mode import Checks, PanicMode, panic_mode_after
 from rosterd.weights.slow_start import Ramp, ramp_after
 from rosterd.weights.zones import Priorities, Zone, zone_of

@@ -25,7 +25,7 @@ from rosterd.model import AdminState, Desired, MemberRecord, Running, RunningSer
 from rosterd.model.fingerprint import of_desired, of_running
 from rosterd.policy import PolicyInput, ServersByBackend, decide
 from rosterd.proxy.runtime_api.stats import NOT_ASKED
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd.telemetry.metrics import Metrics
 from testbed.members import EVERY_NAME, clusters

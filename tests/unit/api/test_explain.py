@@ -12,10 +12,10 @@ from rosterd.errors import SettingsError
 from rosterd.model import AdminState, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput, decide
-from rosterd.reconcile.report import Report
-from rosterd.releases.ejection import Ejection
+from rosterd.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
 from rosterd.weights.effective import Facts, weigh
+from rosterd.weights.ejection import Ejection
 from testbed.members import record, table_of
 from testbed.reports import EARLY, SEEN
 from tests.support.explained import EMPTY, LIMITS, NODES, report

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from rosterd.cli.rolling.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
+from rosterd.model.counters import Sample
 from rosterd.releases.comparison import Comparison
-from rosterd.releases.counters import Sample
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in, counted_in, payloads_for
 

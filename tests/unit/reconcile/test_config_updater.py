@@ -28,7 +28,7 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Installer
 from rosterd.reconcile.config_updater import POSTPONE_S, ConfigUpdater
 from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.report import LastReload
+from rosterd.reconcile.state import LastReload
 from rosterd.settings import Settings
 from rosterd.telemetry.metrics import Metrics
 from testbed.members import record, table_of

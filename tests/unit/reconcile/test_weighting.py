@@ -19,8 +19,8 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.reconcile.weighting import Weighting
-from rosterd.releases.ejection import Ejection, Outliers
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
+from rosterd.weights.ejection import Ejection, Outliers
 from testbed.members import table_of
 from tests.support.deciding import web
 from tests.support.loop import no_round_trips

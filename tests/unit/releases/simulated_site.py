@@ -11,7 +11,7 @@ import sys
 from collections import Counter
 from typing import NamedTuple
 
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
 from rosterd.releases.evidence import Evidence
 from rosterd.releases.routes import ID, LOOP
 from rosterd.releases.switch import Switch

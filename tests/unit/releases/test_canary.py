@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from rosterd.reconcile.watches import rollback_file
+from rosterd.model.counters import NOTHING, Sample
 from rosterd.releases.canary import AFTER_SWITCH, Release, Rollback, Trial
-from rosterd.releases.counters import NOTHING, Sample
 from rosterd.settings import Settings
+from rosterd.steering import rollback_file
 
 SOME, ALL = Release(10, "a"), Release(100, "a")
 

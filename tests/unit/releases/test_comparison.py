@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
+from rosterd.model.counters import Counters, Sample, Tally, total
 from rosterd.releases.comparison import Batches, Comparison, Judgement
-from rosterd.releases.counters import Counters, Sample, Tally, total
 from rosterd.releases.error_rates import ENOUGH
 
 KEY = "shop", "web1"

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import pytest
 from pydantic import ValidationError
 
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
 from rosterd.releases.degradation import NO_ERRORS, errors_after
 from rosterd.services.spec import DEFAULT_DEGRADED_RATIO, ServiceSettings
 

@@ -9,8 +9,8 @@ from itertools import count
 import pytest
 
 from rosterd.model import AdminState
+from rosterd.model.counters import Sample
 from rosterd.releases import deploy_query
-from rosterd.releases.counters import Sample
 from rosterd.releases.deploy import (
     DONE,
     FAILED,

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd.model.counters import BACKEND, Counters
 from rosterd.model.running import WAIT_SERVER
-from rosterd.releases.counters import BACKEND, Counters
 from rosterd.releases.deploy import Deploy, Facts, Options, Step, advance
 from rosterd.releases.evidence import History
 from rosterd.releases.pause import Cost, Pause

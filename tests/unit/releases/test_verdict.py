@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.releases.counters import NOTHING, Sample
+from rosterd.model.counters import NOTHING, Sample
 from rosterd.releases.evidence import MAX_HISTORY, MAX_ROUTES, Evidence, History
 from rosterd.releases.routes import LOOP, is_hashed_file
 from rosterd.releases.switch import Switch, mark_of

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from rosterd.model import AdminState, Backend, Status
 from rosterd.model.layered import with_changes
 from rosterd.model.running import CheckFailure
-from rosterd.releases.ejection import Ejection
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import MAX_WEIGHT, Facts, Reason, Weights, weigh
+from rosterd.weights.ejection import Ejection
 from tests.support.calls import counted_calls
 from tests.support.weights import FOUR_AND_FOUR, NAMES, UP, entry, inputs, server, weights
 

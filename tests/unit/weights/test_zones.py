@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import Status
-from rosterd.releases.ejection import Ejection
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Facts, weigh
+from rosterd.weights.ejection import Ejection
 from rosterd.weights.zones import Priorities, shares_of
 from tests.support.weights import FOUR_AND_FOUR, SERVICE, UP, entry, inputs, weights
 

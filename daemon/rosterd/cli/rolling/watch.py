@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from rosterd.cli.cluster import Cluster
 from rosterd.errors import NodeInUse, SerfError, TooLittleTraffic
+from rosterd.model.counters import Sample
 from rosterd.releases.comparison import Comparison, Judgement
-from rosterd.releases.counters import Sample
 from rosterd.releases.error_rates import ENOUGH
 from rosterd.serf.node_names import Node
 from rosterd.serf.rpc import ask_balancers

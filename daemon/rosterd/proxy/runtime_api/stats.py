@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 from rosterd.errors import ProxyGarbled
 from rosterd.model import ServerKey
+from rosterd.model.counters import Counters
 from rosterd.model.running import CheckFailure, ProbeResult
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, number
-from rosterd.releases.counters import Counters
 
 SHOW_SERVER_STAT = "show stat -1 4 -1"
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection
 from typing import Final, NamedTuple, Protocol
 
 from rosterd.errors import ProxyError
+from rosterd.model.counters import Reading
 from rosterd.proxy.request_counts import read_counters
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.state import HAProxyState
-from rosterd.releases.counters import Reading
 from rosterd.system.event_loop import next_time
 
 COUNTS_WITHIN_S: Final = 2.0

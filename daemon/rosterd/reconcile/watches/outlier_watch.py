@@ -1,4 +1,4 @@
-"""Feeds `releases.ejection` with HAProxy's counters."""
+"""Feeds `weights.ejection` with HAProxy's counters."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from math import ceil
 from typing import Final
 
+from rosterd.model.counters import Counters, Reading
 from rosterd.reconcile.watches.counter_feed import Interest
-from rosterd.releases.counters import Counters, Reading
-from rosterd.releases.ejection import Ejection, Outliers, outliers_after
 from rosterd.settings import ServiceSettings
+from rosterd.weights.ejection import Ejection, Outliers, outliers_after
 
 COUNT_EVERY_S: Final = 1.0
 MAX_COUNT_EVERY_S: Final = 5.0

@@ -13,7 +13,7 @@ from rosterd.admin.server import serving
 from rosterd.model import AdminState, Member, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy.hold import OVERDUE
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from testbed.loopback import free_port
 from testbed.reports import RUNNING, SEEN, at_work
 from tests.support.insight import insight

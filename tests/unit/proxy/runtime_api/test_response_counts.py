@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rosterd.model.counters import Counters
 from rosterd.proxy.runtime_api.stats import counters_in
-from rosterd.releases.counters import Counters
 
 HEADER = "# pxname,svname,scur,stot,eresp,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,cli_abrt"
 

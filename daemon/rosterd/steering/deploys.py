@@ -10,16 +10,17 @@ from typing import Any, Final
 
 import structlog
 
+from rosterd.model.counters import Reading
 from rosterd.reconcile.watches.counter_feed import CounterFeed, Interest
-from rosterd.reconcile.watches.deploy_watch import DeployWatch, Scene, containers_in, services_of
-from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases import deploy_query
-from rosterd.releases.counters import Reading
 from rosterd.releases.evidence import History
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, gravest, is_superseded
-from rosterd.releases.switch import NO_STEERING, ON_TRIAL, Phase, Side, Steering, Switch
+from rosterd.releases.switch import ON_TRIAL, Phase, Side, Switch
 from rosterd.serf.server_use_query import refusal_of
+from rosterd.services.steering import NO_STEERING, Steering
+from rosterd.steering.deploy_watch import DeployWatch, Scene, containers_in, services_of
+from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.stored_json import StoredJson
 from rosterd_node import advice
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from rosterd.model import Member
 from rosterd.proxy.own_check import passes_by
-from rosterd.reconcile.report import Report
+from rosterd.report import Report
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import pending_options
 from rosterd.services.permits import Options

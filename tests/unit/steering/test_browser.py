@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import test_utils, web
 
-from rosterd.reconcile.browser import Browser
-from rosterd.releases.counters import NOTHING
+from rosterd.model.counters import NOTHING
 from rosterd.releases.evidence import Evidence
 from rosterd.releases.rehearsal import Visit, compare, remembered
 from rosterd.releases.routes import LOOP
 from rosterd.releases.switch import Switch, mark_of
 from rosterd.settings import ServiceSettings
+from rosterd.steering.browser import Browser
 
 PAGE = """<base href="/app/static/"><a href="/app/logout">out</a><link rel=icon href=icon.png>
 <script src="a.js?v=1&amp;x"></script><LINK REL="Stylesheet" HREF="https://shop/app/b.css">

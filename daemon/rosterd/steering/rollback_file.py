@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from rosterd.model.counters import Sample
 from rosterd.releases.canary import Release, Rollback
-from rosterd.releases.counters import Sample
 from rosterd.system.stored_json import StoredJson
 
 NAME: Final = "canary-rollbacks.json"

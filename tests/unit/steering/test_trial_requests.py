@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from rosterd.reconcile.trial_requests import TrialRequests
 from rosterd.releases.deploy_query import tried_in, try_payload
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.switch import Side, Switch
 from rosterd.settings import ServiceSettings
+from rosterd.steering.trial_requests import TrialRequests
 from testbed.web_server import WebServer
 
 

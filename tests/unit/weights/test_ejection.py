@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.releases.counters import Counters
-from rosterd.releases.ejection import MAX_S, MIN_ERRORS, Outliers, max_out, outliers_after
+from rosterd.model.counters import Counters
+from rosterd.weights.ejection import MAX_S, MIN_ERRORS, Outliers, max_out, outliers_after
 
 
 class Service:

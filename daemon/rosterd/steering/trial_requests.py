@@ -9,9 +9,6 @@ from typing import Final
 
 from rosterd.model import Server
 from rosterd.proxy.own_check import status_of
-from rosterd.reconcile.report import Report
-from rosterd.reconcile.watches.deploy_watch import DeployWatch
-from rosterd.reconcile.watches.deploys import Deploys
 from rosterd.releases.deploy_query import asked_to_try, try_answer
 from rosterd.releases.rehearsal import (
     ATTEMPTS,
@@ -29,9 +26,12 @@ from rosterd.releases.rehearsal import (
 from rosterd.releases.routes import NO_RESPONSE, is_served
 from rosterd.releases.switch import Phase, Side
 from rosterd.releases.verdict import HANG_FACTOR, HANG_S
+from rosterd.report import Report
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings
+from rosterd.steering.deploy_watch import DeployWatch
+from rosterd.steering.deploys import Deploys
 
 MAX_WITHIN_S: Final = 30.0
 QUICK_S: Final = 0.2
@@ -120,7 +120,7 @@ class TrialRequests:
     async def _visit(
         self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str, within_s: float = HANG_S
     ) -> Visit:
-        from rosterd.reconcile.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
+        from rosterd.steering.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
 
         report, routed = self._report(), self._routed(service)
         router = Router(report.services, report.unrouted, report.service_table.fences)

@@ -17,18 +17,18 @@ import structlog
 from rosterd.config.rollout import Rollout
 from rosterd.errors import SerfError
 from rosterd.model import Member, Running
+from rosterd.model.counters import NOTHING, Reading, Sample
 from rosterd.policy import ServersByBackend
 from rosterd.reconcile.state import HAProxyState, Membership
-from rosterd.reconcile.watches import rollback_file
 from rosterd.reconcile.watches.counter_feed import Interest
 from rosterd.releases import split
 from rosterd.releases.canary import Release, Rollback, Trial, version_of, withheld
 from rosterd.releases.comparison import Comparison
-from rosterd.releases.counters import NOTHING, Reading, Sample
 from rosterd.releases.split import Pairs, Responses
-from rosterd.releases.switch import Steering
 from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.services.spec import ServiceSettings
+from rosterd.services.steering import Steering
+from rosterd.steering import rollback_file
 from rosterd.system.stored_json import OF_DAMAGE
 
 log = structlog.get_logger(__name__)

@@ -14,9 +14,9 @@ from typing import Final
 
 from rosterd.members.table import Table
 from rosterd.model import AdminState, Member, ParsedConfig, Running, ServerKey, Status
+from rosterd.model.counters import NOTHING, Counters, Reading, Tally, increases, total
 from rosterd.proxy.config_text.steering_lines import why_no_fallback
 from rosterd.releases.containers import names_in
-from rosterd.releases.counters import NOTHING, Counters, Reading, Tally, increases, total
 from rosterd.releases.evidence import Evidence, History, Usual, baseline_of
 from rosterd.releases.findings import Notes
 from rosterd.releases.pause import Cost
@@ -24,12 +24,10 @@ from rosterd.releases.rehearsal import Visit
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import LEASE_S, Standing
 from rosterd.releases.switch import (
-    NO_STEERING,
     ON_TRIAL,
     Phase,
     Seat,
     Side,
-    Steering,
     Switch,
     bring_back,
     count_routes,
@@ -43,6 +41,7 @@ from rosterd.releases.switch import (
 )
 from rosterd.releases.verdict import Verdict, judge
 from rosterd.services.blocks import DeclaredService
+from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import ServiceSettings, Settings
 from rosterd_node.route_syntax import check_path
 from rosterd_node.sites import tags_in

@@ -10,16 +10,16 @@ from typing import Final
 from rosterd.errors import ProxyError
 from rosterd.model import AdminState, Member, ServerKey
 from rosterd.proxy.config_text.steering_lines import can_split
-from rosterd.reconcile.report import Report
 from rosterd.reconcile.watches.counter_feed import CounterFeed
-from rosterd.reconcile.watches.deploy_watch import Scene, members_in
 from rosterd.releases import split
 from rosterd.releases.comparison import Batches
 from rosterd.releases.split import Pairs, Responses
-from rosterd.releases.switch import NO_STEERING, Steering
+from rosterd.report import Report
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in
+from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import ServiceSettings
+from rosterd.steering.deploy_watch import Scene, members_in
 
 FORGET_AFTER_S: Final = 60.0
 SPLIT_FOR_S: Final = 10.0

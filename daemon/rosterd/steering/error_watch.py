@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Mapping
 
 import structlog
 
-from rosterd.releases.counters import NOTHING, Sample
+from rosterd.model.counters import NOTHING, Sample
 from rosterd.releases.degradation import NO_ERRORS, Errors, errors_after
 from rosterd.releases.evidence import Usual
 from rosterd.services.spec import ServiceSettings

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from math import sqrt
 from typing import Final
 
-from rosterd.releases.counters import NOTHING, Counters, Sample
+from rosterd.model.counters import NOTHING, Counters, Sample
 
 WINDOW_S: Final = 10.0
 MIN_ERRORS: Final = 5

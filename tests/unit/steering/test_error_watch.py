@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rosterd.reconcile.watches.error_watch import ErrorWatch
-from rosterd.releases.counters import Sample
+from rosterd.model.counters import Sample
+from rosterd.steering.error_watch import ErrorWatch
 from testbed.reports import NODES
 
 

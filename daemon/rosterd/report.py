@@ -1,4 +1,4 @@
-"""A frozen snapshot of the loop. It is all that the admin interface and the commands see of it. Pure."""
+"""A frozen snapshot of the daemon. It is all that the admin interface and the commands see of it. Pure."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from rosterd.model.member import HostProblem
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
+from rosterd.reconcile.state import LastReload
 from rosterd.releases.canary import Rollback
 from rosterd.releases.standing import Progress
 from rosterd.services.canaries import stand_ins
@@ -32,15 +33,6 @@ from rosterd_node.hosts.listing import TARGET
 def min_serving(service: ServiceSettings) -> int:
     """Return how many servers of a service should take requests: without one only a canary loses none."""
     return service.min_servers if service.canary_of else max(1, service.min_servers)
-
-
-@dataclass(frozen=True, slots=True)
-class LastReload:
-    """The last reload that was tried. `error` is empty when it was proven; times are monotonic seconds."""
-
-    at: float
-    reasons: tuple[str, ...]
-    error: str
 
 
 @dataclass(frozen=True, slots=True)

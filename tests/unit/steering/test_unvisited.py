@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pytest
 
 from rosterd.reconcile.watches.counter_feed import CounterFeed
-from rosterd.reconcile.watches.deploy_watch import Scene
-from rosterd.reconcile.watches.deploys import FILE, Deploys, Surroundings
-from rosterd.reconcile.watches.error_watch import ErrorWatch
 from rosterd.releases.deploy_query import payload_of
 from rosterd.releases.standing import HOLD_S
 from rosterd.releases.switch import Phase, Switch, identity_of
 from rosterd.settings import ProxySettings
+from rosterd.steering.deploy_watch import Scene
+from rosterd.steering.deploys import FILE, Deploys, Surroundings
+from rosterd.steering.error_watch import ErrorWatch
 from testbed.members import record
 from tests.support.explained import report
 

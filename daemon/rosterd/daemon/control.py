@@ -1,0 +1,101 @@
+"""The control loop with the features that it calls, and their state as one report."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from rosterd import __version__
+from rosterd.certificates.provider import CertificateProvider
+from rosterd.daemon.lifecycle import Part
+from rosterd.reconcile.reconciler import Reconciler
+from rosterd.reconcile.watches.counter_feed import CounterFeed
+from rosterd.report import Report
+from rosterd.settings.digest import settings_digest
+from rosterd.steering.controller import SteeringController
+
+
+@dataclass(frozen=True, slots=True)
+class Control:
+    """What `wiring.build_control` builds."""
+
+    reconciler: Reconciler
+    steering: SteeringController
+    certificates: CertificateProvider
+    feed: CounterFeed
+    clock: Callable[[], float]
+
+    @property
+    def watchers(self) -> tuple[Part, ...]:
+        """The tasks that run beside the loop and wake it. Each runs until it is cancelled."""
+        return (
+            *self.reconciler.watchers,
+            partial(self.certificates.keeper.run, partial(self.reconciler.wake, "file")),
+            self.certificates.acme.run,
+            self.certificates.acme.run_checks,
+            partial(self.feed.serve, self.steering.canaries),
+            partial(self.feed.serve, self.steering.deploys),
+        )
+
+    def report(self) -> Report:
+        """Return the present state as one value."""
+        loop = self.reconciler
+        agent, haproxy, decider, config_updater = loop.agent, loop.haproxy, loop.decider, loop.config_updater
+        revision = loop.rollout.last_good_or_candidate
+        settings = revision.settings
+        return Report(
+            version=__version__,
+            pid=os.getpid(),
+            now=self.clock(),
+            started_at=loop.startup.began_at,
+            complete=loop.startup.is_complete,
+            table=loop.membership.table,
+            decision=decider.decision,
+            view=decider.outcome.view if decider.outcome else None,
+            weights=loop.weighting.weights,
+            planned=loop.planner.planned,
+            template_servers=loop.membership.template_servers,
+            refused=loop.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
+            desired=decider.generation,
+            on_disk=config_updater.generation,
+            running=haproxy.running,
+            runs=haproxy.generation,
+            health=loop.health.servers,
+            check_details=loop.check_details,
+            health_score=agent.health_score,
+            own_address=decider.own_address,
+            encrypted=agent.snapshot.encrypted if agent.snapshot else None,
+            host_problems=agent.snapshot.host_problems if agent.snapshot else (),
+            limits=settings.policy,
+            agent_since=agent.reachability.since,
+            agent_error=agent.reachability.error,
+            proxy_since=haproxy.reachability.since,
+            proxy_error=haproxy.reachability.error,
+            revision_error=loop.rollout.error,
+            action_error=config_updater.error,
+            config_file_pending=config_updater.is_write_pending,
+            departed=loop.planner.transitions.departed,
+            penalties=loop.membership.penalties,
+            services=revision.table.services,
+            in_maintenance=decider.in_maintenance,
+            service_table=revision.table,
+            rollbacks=self.steering.canaries.rollbacks,
+            deploys=self.steering.deploys.progress(),
+            set_aside=decider.steering.aside,
+            claims=loop.catalog.claims if settings.declared else None,
+            unused_tags=loop.catalog.unused_tags,
+            http_bind=settings.client_binds,
+            settings_digest=settings_digest(settings),
+            tls=settings.tls,
+            unrouted=settings.proxy.unrouted,
+            keeps_counters=settings.proxy.keep_counters,
+            certificates=self.certificates.keeper.files,
+            acme=self.certificates.acme.schedule(),
+            time_of_day=self.certificates.keeper.time_of_day(),
+            check_interval_factors=decider.check_interval_factors,
+            reloads=config_updater.reloads,
+            reloads_failed=config_updater.reloads_failed,
+            last_reload=config_updater.last_reload,
+        )
