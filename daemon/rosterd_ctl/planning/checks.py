@@ -90,7 +90,8 @@ def renaming_obstacles(
         if shared := _routes(service.labels) & _routes(container.labels):
             yield (
                 f"{min(shared)} belongs to {container.service}: keep that name, or remove the container "
-                f"{container.name} on {there.name} first, which interrupts the site: {_removal_command(container, there)}"
+                f"{container.name} on {there.name} first, which interrupts the site: "
+                f"{_removal_command(container, there)}"
             )
     for host in definitions.placement.hosts[service.name]:
         for mount in (each for each in definitions.mounts(service, host) if each.holds_data):

@@ -15,7 +15,7 @@ from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
 from rosterd_ctl.planning.placement import place
-from rosterd_ctl.project import units
+from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -147,7 +147,7 @@ def _to_deploy(project: Project, history: History) -> Project:
         newest = history.project_with(name)
         if newest and newest.services[name].kind is Kind.DATA:
             known_data.append(name)
-    return units.with_apps(project, known_data)
+    return guesses.promote_apps(project, known_data)
 
 
 def _to_roll_back(target: Project, history: History) -> Project:
@@ -331,9 +331,9 @@ class Planner:
             return False
         # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
         are_sites_up = not any(map(self._is_missing, self._project.services_of_kind(Kind.SITE)))
-        if are_sites_up and not units.is_named_as_job(service):
+        if are_sites_up and not guesses.is_named_as_job(service):
             return False
-        return units.may_prepare_sites(self._project, service)
+        return guesses.may_prepare_sites(self._project, service)
 
     def _changed_apps(self, site: Service) -> list[Service]:
         changed = {app.name: app for app in units.apps_of(self._project, site) if not self._is_current(app)}
@@ -433,7 +433,7 @@ class Planner:
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         yield from drift(self._hosts, self._history)
-        for name, guess in units.guesses(self._project):
+        for name, guess in guesses.doubts(self._project):
             if not self._is_current(self._services[name]):
                 yield f"{name} {guess}"
         for name in sorted(self._request.inactive):

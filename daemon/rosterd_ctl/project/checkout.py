@@ -11,7 +11,6 @@ import subprocess
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from difflib import get_close_matches
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +21,8 @@ from rosterd_ctl.jobs import in_parallel, run
 from rosterd_ctl.project import complaints, compose
 from rosterd_ctl.project.builds import BUILD_VARIABLES, SCALED_TO_ZERO, Build
 from rosterd_ctl.project.env_files import EnvFiles
-from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
+from rosterd_ctl.project.extension import parse_project_keys, parse_service_keys
+from rosterd_ctl.project.model import EXTENSION, Document
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
@@ -30,8 +30,6 @@ OWN_ENGINE: Final = ""
 _FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES: Final = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
 """Without -f, Compose adds the first of these that exists."""
-_CHOICES: Final = {"kind": (APP, *Kind), "snapshot": ("true", "false")}
-_SERVICE_KEYS: Final = ("hosts", *_CHOICES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,8 +237,8 @@ class Checkout:
         if not self._unset:
             return []
         template = self._template()
-        service_notes = map(Path, re.findall(r"(?m)^ +- path: (/.*)\n +required:", template))
-        paths = [*self._variable_files(), *self._files, *service_notes]
+        service_env_files = map(Path, re.findall(r"(?m)^ +- path: (/.*)\n +required:", template))
+        paths = [*self._variable_files(), *self._files, *service_env_files]
         files = {str(path): self._env_files.text_of(path) for path in paths}
         return list(dict.fromkeys(complaints.describe_unset(name, template, files) for name in self._unset))
 
@@ -250,18 +248,18 @@ class Checkout:
         return {name: "" for name in self._unset if not complaints.is_surely_variable(name, template)}
 
     def _targets_in(self, written: Document) -> Targets:
-        own = _extension(written, "", ("hosts", "balancers", "addresses"))
-        service_notes = [
-            _extension(each, f"{name}: ", _SERVICE_KEYS) for name, each in written.get("services", {}).items()
-        ]
+        keys = parse_project_keys(written)
+        service_hosts: list[str] = []
+        for name, service in written.get("services", {}).items():
+            service_hosts += parse_service_keys(name, service).hosts
         targets = Targets(
             name=written["name"],
-            hosts=self._selection.hosts or own.get("hosts", (OWN_ENGINE,)),
-            balancers=own.get("balancers", ()),
-            others=[url for each in service_notes for url in each.get("hosts", ())],
-            addresses=own.get("addresses", {}),
+            hosts=self._selection.hosts or keys.hosts or (OWN_ENGINE,),
+            balancers=keys.balancers,
+            others=service_hosts,
+            addresses=dict(keys.addresses),
         )
-        if strangers := targets.addresses.keys() - {*targets.urls, *own.get("hosts", ())}:
+        if strangers := targets.addresses.keys() - {*targets.urls, *keys.hosts}:
             raise Refused(f"{EXTENSION}.addresses has {min(strangers)}, which is no host: write it as in `hosts`")
         if targets.urls != [OWN_ENGINE]:
             self._require_own_name()
@@ -321,35 +319,3 @@ def _output_of(done: subprocess.CompletedProcess[str]) -> str:
     if re.search(r"unknown (flag|command)|not a docker command", done.stderr):
         raise Refused("rosterctl needs `docker compose` 2.24 or later on this machine: install or upgrade it")
     raise Refused(f"Compose cannot read the project: {complaints.error_in(done.stderr)}")
-
-
-def _extension(section: Document, where: str, keys: Collection[str]) -> Document:
-    """Compose accepts anything below `x-`, and a slip would send the release to this machine."""
-    for key in section.keys() - {EXTENSION}:
-        if get_close_matches(key.lower(), [EXTENSION, "x-rosterctl"], cutoff=0.85):
-            raise Refused(f"{where}{key} is not known: write {EXTENSION}")
-    extension = section.get(EXTENSION, {})
-    if not isinstance(extension, dict):
-        raise Refused(f"{where}{EXTENSION} needs keys, such as `hosts: [ssh://web1]`")
-    for key, value in extension.items():
-        name = f"{where}{EXTENSION}.{key}"
-        if key not in keys:
-            raise Refused(f"{name} is not known: use {', '.join(keys)}")
-        _check_value(name, key, value)
-    return extension
-
-
-def _check_value(name: str, key: str, value: object) -> None:
-    if key in _CHOICES:
-        if value not in _CHOICES[key]:
-            raise Refused(f"{name} is {value!r}: write one of {', '.join(_CHOICES[key])}")
-    elif key == "addresses":
-        if not isinstance(value, dict) or not _are_words(list(value.values())):
-            raise Refused(f"{name} needs a different address for each host, such as `ssh://web1: 10.8.0.1`")
-    elif not isinstance(value, list) or not _are_words(value):
-        raise Refused(f"{name} needs a list of different hosts, such as [ssh://web1, ssh://web2]")
-
-
-def _are_words(values: list[object]) -> bool:
-    are_texts = all(isinstance(each, str) and re.fullmatch(r"[^\s,]+", each) for each in values)
-    return bool(values) and are_texts and len(set(values)) == len(values)

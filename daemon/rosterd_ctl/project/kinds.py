@@ -4,69 +4,133 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project import units
-from rosterd_ctl.project.model import APP, COMPLETED, EXTENSION, Document, Image, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project import guesses, units
+from rosterd_ctl.project.extension import ServiceKeys, parse_service_keys
+from rosterd_ctl.project.model import (
+    APP,
+    COMPLETED,
+    EXTENSION,
+    Document,
+    Image,
+    Kind,
+    Mount,
+    Project,
+    Service,
+    Storage,
+    StoredOptions,
+)
 from rosterd_node.registrar.labels import labels_of
+
+_REPLACED_KEYS: Final = {"image", "build", "platform", "pull_policy", "secrets", "configs", EXTENSION}
+"""Other fields of a `Service` take their place."""
+_RESOLVED_KEYS: Final = {"profiles", "develop", "env_file", "label_file"}
+"""They matter only while Compose reads the file."""
 
 
 def build_project(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
     """Read Compose's resolved file, given the image and the mounts of each service. Raises Refused."""
-    services = {name: _service(name, each, images[name], mounts[name]) for name, each in config["services"].items()}
-    services = {name: service.with_options(_options(service, config)) for name, service in services.items()}
-    kinds = _kinds(config, services)
+    services = {name: _build_service(config, name, images[name], mounts[name]) for name in config["services"]}
+    kinds = _decide_kinds(config, services)
     project = Project(
         name=config["name"],
-        services={name: replace(each, kind=kinds[name]) for name, each in services.items()},
-        volumes={each["name"]: each | {"x-key": key} for key, each in config.get("volumes", {}).items()},
+        services={name: replace(service, kind=kinds[name]) for name, service in services.items()},
+        volumes={volume["name"]: volume | {"x-key": key} for key, volume in config.get("volumes", {}).items()},
         networks=config.get("networks", {}),
     )
-    errors = [f"{name}: {error}" for name in services for error in _contradictions(project, project.services[name])]
+    errors = []
+    for name, service in project.services.items():
+        errors += [f"{name}: {error}" for error in _contradictions(project, service)]
     if errors:
         raise Refused("\n".join(errors))
     return project
 
 
-def _service(name: str, config: Document, image: Image, mounts: list[Mount]) -> Service:
-    replaced = {"image", "build", "platform", "pull_policy", "secrets", "configs", "x-rosterd"}
-    only_for_reading = {"profiles", "develop", "env_file", "label_file"}
-    definition = {key: value for key, value in config.items() if key not in replaced | only_for_reading}
-    definition = {key: value for key, value in definition.items() if value is not None}
+def _build_service(config: Document, name: str, image: Image, mounts: list[Mount]) -> Service:
+    written = config["services"][name]
+    keys = parse_service_keys(name, written)
+    left_out = _REPLACED_KEYS | _RESOLVED_KEYS
+    definition = {key: value for key, value in written.items() if value is not None and key not in left_out}
+    # `mounts` has the other types.
+    definition["volumes"] = [entry for entry in written.get("volumes", ()) if entry["type"] not in ("bind", "volume")]
+
     targets = {mount.target for mount in mounts}
-    definition["volumes"] = [each for each in config.get("volumes", ()) if each["type"] not in ("bind", "volume")]
-    targets.update(each["target"] for each in definition["volumes"])
-    targets.update(each.partition(":")[0] for each in config.get("tmpfs", ()))
-    of_image = [Mount(Storage.VOLUME, "", target) for target in image.volumes if target not in targets]
-    service = Service(name, definition, image, (*mounts, *of_image), tuple(config.get(EXTENSION, {}).get("hosts", ())))
-    if of_image and config.get("volumes_from"):
-        return service.with_options({"image_volumes": [mount.target for mount in of_image]})
-    return service
+    targets.update(entry["target"] for entry in definition["volumes"])
+    targets.update(entry.partition(":")[0] for entry in written.get("tmpfs", ()))
+    image_volumes = [Mount(Storage.VOLUME, "", target) for target in image.volumes if target not in targets]
+
+    service = Service(name, definition, image, (*mounts, *image_volumes), keys.hosts)
+    if image_volumes and written.get("volumes_from"):
+        service = service.with_options({"image_volumes": [mount.target for mount in image_volumes]})
+    return service.with_options(_stored_options(service, keys, config))
 
 
-def _options(service: Service, config: Document) -> Document:
-    written = config["services"][service.name].get(EXTENSION, {})
-    hosts = service.image.upstreams.union(*(mount.upstreams for mount in service.mounts))
+def _stored_options(service: Service, keys: ServiceKeys, config: Document) -> StoredOptions:
+    """Return what the history has to keep of a service beside its definition. Empty values are left out."""
+    options = StoredOptions()
+    if keys.kind:
+        options["kind"] = keys.kind
+    if keys.snapshot:
+        options["snapshot"] = True
+    if upstreams := _upstream_services(service, config):
+        options["upstreams"] = upstreams
+    if required := [mount.target for mount in service.mounts if mount.is_required and mount.storage is Storage.PATH]:
+        options["required"] = sorted(required)
+    if access := {mount.target: mount.access for mount in service.mounts if mount.access}:
+        options["access"] = access
+    if home := {mount.target: mount.in_home for mount in service.mounts if mount.in_home}:
+        options["home"] = home
+    return options
+
+
+def _upstream_services(service: Service, config: Document) -> list[str]:
+    """Return the services that this one's configuration files name as upstreams, by any of their host names."""
+    upstream_hosts = service.image.upstreams.union(*(mount.upstreams for mount in service.mounts))
     upstreams = []
     for name, other in config["services"].items():
-        networks = [network for network in other.get("networks", {}).values() if network]
-        aliases = (alias for network in networks for alias in network.get("aliases", ()))
-        if name != service.name and hosts & {name, other.get("container_name"), *aliases}:
+        host_names = {name, other.get("container_name")}
+        for network in other.get("networks", {}).values():
+            host_names.update((network or {}).get("aliases", ()))
+        if name != service.name and upstream_hosts & host_names:
             upstreams.append(name)
-    options = {
-        "kind": written.get("kind"),
-        "snapshot": written.get("snapshot") in ("true", True),
-        "upstreams": upstreams,
-        "required": sorted(
-            mount.target for mount in service.mounts if mount.is_required and mount.storage is Storage.PATH
-        ),
-        "access": {mount.target: mount.access for mount in service.mounts if mount.access},
-        "home": {mount.target: mount.in_home for mount in service.mounts if mount.in_home},
-    }
-    return {key: value for key, value in options.items() if value}
+    return upstreams
+
+
+def _decide_kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]:
+    """Return each service's kind. What the file says comes first, and a guess last."""
+    migrations = _find_migrations(services)
+    labelled = {name for name, service in services.items() if labels_of(service.to_container(config["name"]))}
+    sites = labelled - migrations
+    guessed_data = guesses.guess_data(config, services, sites, migrations)
+    kinds = {}
+    for name, service in services.items():
+        if name in migrations:
+            kinds[name] = Kind.MIGRATION
+        elif name in sites:
+            kinds[name] = Kind.SITE
+        elif service.declared_kind:
+            kinds[name] = Kind.DATA if service.declared_kind == Kind.DATA else Kind.WORKER
+        elif name in guessed_data:
+            kinds[name] = Kind.DATA
+        else:
+            kinds[name] = Kind.WORKER
+    return kinds
+
+
+def _find_migrations(services: Mapping[str, Service]) -> set[str]:
+    """Return the services that are declared as migrations, or for whose end another one waits."""
+    migrations = set()
+    for name, service in services.items():
+        if service.declared_kind == Kind.MIGRATION:
+            migrations.add(name)
+        migrations.update(needed for needed, condition in service.needs.items() if condition == COMPLETED)
+    return migrations & services.keys()
 
 
 def _contradictions(project: Project, service: Service) -> Iterator[str]:
+    """Yield each way in which a service's `x-rosterd` contradicts the rest of the file, with the remedy."""
     declared = service.declared_kind
     key = f"{EXTENSION}.kind is {declared}"
     if declared not in ("", Kind.SITE) and service.kind is Kind.SITE:
@@ -79,44 +143,10 @@ def _contradictions(project: Project, service: Service) -> Iterator[str]:
         yield f"{key}, but no site uses it: name it in the depends_on of the site in front of it"
     if not service.takes_snapshot:
         return
-    unit = [service, *units.apps_of(units.with_apps(project, ()), service)]
+    unit = [service, *units.apps_of(guesses.promote_apps(project, ()), service)]
     if service.kind is not Kind.SITE:
         yield f"only a site can have {EXTENSION}.snapshot: remove the key"
     elif not any(mount.holds_data for part in unit for mount in part.mounts):
         yield f"{EXTENSION}.snapshot finds no writable mount to copy: put the data into a volume, or remove the key"
     elif service.order == "start-first":
         yield f"{EXTENSION}.snapshot has to stop the site first: remove the key, or `order: start-first`"
-
-
-def _kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]:
-    def origins(service: Service) -> set[object]:
-        build = config["services"][service.name].get("build")
-        if build is None:
-            return {service.image.fingerprint}
-        return {service.image.fingerprint, (build["context"], build.get("dockerfile"), build.get("dockerfile_inline"))}
-
-    awaited = {name for each in services.values() for name, condition in each.needs.items() if condition == COMPLETED}
-    awaited.update(name for name, service in services.items() if service.declared_kind == Kind.MIGRATION)
-    sites = {name for name, each in services.items() if labels_of(each.to_container(config["name"]))} - awaited
-    of_sites = {origin for name in sites for origin in origins(services[name])}
-    # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
-    migrated = {
-        name
-        for migration in (services[each] for each in awaited & services.keys())
-        for name, each in services.items()
-        if each.image.is_built and origins(each) & origins(migration) and not migration.connects_to(name)
-    }
-    kinds = {}
-    for name, service in services.items():
-        has_volume = any(mount.holds_data and mount.storage is not Storage.SEEDED for mount in service.mounts)
-        if name in awaited:
-            kinds[name] = Kind.MIGRATION
-        elif name in sites:
-            kinds[name] = Kind.SITE
-        elif service.declared_kind:
-            kinds[name] = Kind.DATA if service.declared_kind == Kind.DATA else Kind.WORKER
-        elif has_volume and of_sites.isdisjoint(origins(service)) and name not in migrated:
-            kinds[name] = Kind.DATA
-        else:
-            kinds[name] = Kind.WORKER
-    return kinds

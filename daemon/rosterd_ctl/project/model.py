@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from rosterd_node.registrar.containers import Container
 
@@ -123,6 +123,31 @@ class Image:
         return f"{RELEASE_IMAGES}:{project}.{self.fingerprint}"
 
 
+class StoredOptions(TypedDict, total=False):
+    """What a release keeps of a service beside Compose's own keys. It lies under `x-rosterd` in the definition.
+
+    An older rosterctl passes on the keys that it does not know. A key may be added, and never renamed.
+    """
+
+    kind: str
+    snapshot: bool
+    upstreams: list[str]
+    required: list[str]
+    """The targets whose sources Docker must not create."""
+    access: dict[str, dict[str, int]]
+    """`Mount.access`, by target."""
+    home: dict[str, str]
+    """`Mount.in_home`, by target."""
+    owners: dict[str, Document]
+    """The fields of an `Ownership`, by target."""
+    seccomp: str
+    """The content of its profile."""
+    image_volumes: list[str]
+    """The targets of its image's volumes, in whose place `volumes_from` may bring others."""
+    proxy: dict[str, dict[str, str]]
+    """The variables that Docker's client once gave to it, by host."""
+
+
 @dataclass(frozen=True, slots=True)
 class Service:
     """`definition` has the keys of the Compose file that the other fields do not replace."""
@@ -136,9 +161,9 @@ class Service:
     kind: Kind = Kind.WORKER
 
     @property
-    def options(self) -> Document:
+    def options(self) -> StoredOptions:
         """How it is released. Of these, only a change to the `details` needs a new container."""
-        return dict(self.definition.get(EXTENSION, {}))
+        return cast("StoredOptions", dict(self.definition.get(EXTENSION, {})))
 
     @property
     def details(self) -> Document:
@@ -152,7 +177,8 @@ class Service:
 
     @property
     def declared_kind(self) -> str:
-        return str(self.options.get("kind", ""))
+        """Its `x-rosterd.kind`; empty if the kind follows from the file, or from a guess."""
+        return self.options.get("kind", "")
 
     @property
     def takes_snapshot(self) -> bool:
@@ -163,14 +189,16 @@ class Service:
         """The services to which its configuration files pass requests."""
         return list(self.options.get("upstreams", ()))
 
-    def with_options(self, options: Document) -> Service:
+    def with_options(self, options: StoredOptions) -> Service:
+        """Return it with these options added, or replaced."""
         if not options:
             return self
-        return replace(self, definition=self.definition | {EXTENSION: self.options | options})
+        return replace(self, definition=self.definition | {EXTENSION: {**self.options, **options}})
 
     def without_details(self) -> Service:
+        """Return it as 0.5.0 would have stored it."""
         options = {key: value for key, value in self.options.items() if key not in self.details}
-        return replace(self, definition=self.container_definition).with_options(options)
+        return replace(self, definition=self.container_definition).with_options(cast("StoredOptions", options))
 
     @property
     def container_definition(self) -> Document:

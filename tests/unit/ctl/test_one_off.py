@@ -99,7 +99,7 @@ def test_run_is_refused_where_it_could_harm_or_miss_the_data(world):
 
 
 def test_run_writes_nothing_that_a_snapshot_could_take_back(world):
-    world.services["web"] |= {"volumes": [volume("media", "/media")], "x-rosterd": {"snapshot": True}}
+    world.services["web"] |= {"volumes": [volume("media", "/media")], "x-rosterd": {"snapshot": "true"}}
     world.deploy()
     assert run(world, "web").release == 1
     world.rebuild()

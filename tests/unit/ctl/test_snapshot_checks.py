@@ -14,7 +14,10 @@ from tests.unit.ctl.world import World, bind, port, volume
 @pytest.fixture
 def world(tmp_path):
     world = World(tmp_path)
-    world.services["web"] |= {"x-rosterd": {"snapshot": True}, "volumes": [volume("media", "/m"), bind("./up", "/up")]}
+    world.services["web"] |= {
+        "x-rosterd": {"snapshot": "true"},
+        "volumes": [volume("media", "/m"), bind("./up", "/up")],
+    }
     return world
 
 

@@ -67,7 +67,7 @@ def world(tmp_path, monkeypatch):
     with closing(World(tmp_path)) as world:
         world.hosts, world.is_disk_full, world.web1.docker.on_start = ["web1"], lambda: False, on_start
         world.services = {
-            "web": {"image": "app", "labels": LABELS, "volumes": [UPLOADS], "x-rosterd": {"snapshot": True}},
+            "web": {"image": "app", "labels": LABELS, "volumes": [UPLOADS], "x-rosterd": {"snapshot": "true"}},
             "reader": {"image": "db", "volumes": [UPLOADS | {"read_only": True}]},
         }
         assert world.deploy().exit_code == 0, world.command.output

@@ -1,0 +1,234 @@
+"""All that rosterctl guesses about the role of a service, where the file does not declare it. Pure.
+
+| question | function |
+|---|---|
+| is it a database? | `guess_data`, and `promote_apps` for those that only look like one |
+| is it the app behind a site? | `sites_in_front` |
+| does it pass requests on to another service? | `may_proxy` |
+| is it a job that prepares the sites? | `may_prepare_sites` |
+
+`doubts` explains each guess that a user should check. `x-rosterd.kind` overrides them all.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from rosterd_ctl.project.model import APP, COMPLETED, Document, Kind, Mount, Project, Service, Storage
+
+_SOCKET_PATH: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
+_WORKER_NAME: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat|backup)", re.IGNORECASE)
+_JOB_NAME: Final = re.compile(r"(?<![a-z])(init|setup|migrat|seed|collectstatic)", re.IGNORECASE)
+_RESTARTS_ALWAYS: Final = ("always", "unless-stopped", "any")
+_DATABASE_PORTS: Final = frozenset((1433, 3306, 5432, 5672, 5984, 6379, 7687, 8086, 8123, 9042, 9200, 26257, 27017))
+
+# --- data ----------------------------------------------------------------------------------------------------------
+
+
+def guess_data(
+    config: Document, services: Mapping[str, Service], sites: Collection[str], migrations: Collection[str]
+) -> set[str]:
+    """Return the services that look like databases: they write a volume, and do not run the application's code."""
+    origins = {name: _image_origins(service, config) for name, service in services.items()}
+
+    def shares_origin(name: str, other: str) -> bool:
+        return not origins[name].isdisjoint(origins[other])
+
+    def follows_migration(name: str, migration: str) -> bool:
+        # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
+        is_its_database = services[migration].connects_to(name)
+        return services[name].image.is_built and shares_origin(name, migration) and not is_its_database
+
+    data = set()
+    for name, service in services.items():
+        runs_site_code = any(shares_origin(name, site) for site in sites)
+        runs_migrated_code = any(follows_migration(name, migration) for migration in migrations)
+        if _written_mounts(service) and not runs_site_code and not runs_migrated_code:
+            data.add(name)
+    return data
+
+
+def _image_origins(service: Service, config: Document) -> set[object]:
+    """Return what two services have in common if they run the same code: the image, or the source of its build."""
+    origins: set[object] = {service.image.fingerprint}
+    build = config["services"][service.name].get("build")
+    if build is not None:
+        origins.add((build["context"], build.get("dockerfile"), build.get("dockerfile_inline")))
+    return origins
+
+
+def promote_apps(project: Project, known_data: Collection[str]) -> Project:
+    """Make workers of the apps that look like data, and of the services that run an app's image."""
+    candidates = [service for service in _guessed_data(project) if service.name not in known_data]
+    apps = [service for service in project.services.values() if service.declared_kind == APP]
+    behind_sites = [service for service in candidates if sites_in_front(project, service)]
+    apps += [service for service in behind_sites if not _database_reason(project, service)]
+
+    app_images = {app.image.fingerprint for app in apps}
+    services = dict(project.services)
+    for service in candidates:
+        runs_app_image = service.image.fingerprint in app_images
+        is_sibling = runs_app_image and not _database_ports(service) and not _private_folder(service, apps)
+        if service in apps or is_sibling:
+            services[service.name] = replace(service, kind=Kind.WORKER)
+    return replace(project, services=services)
+
+
+def _guessed_data(project: Project) -> list[Service]:
+    return [service for service in project.services_of_kind(Kind.DATA) if not service.declared_kind]
+
+
+def _database_reason(project: Project, service: Service) -> str:
+    """Return why a service behind a site may be a database, which a rollback would downgrade; empty if it is none."""
+    sites = [project.services[name] for name in sites_in_front(project, service)]
+    if not service.image.is_built:
+        return "it has a volume, and its image is not built here"
+    if ports := _database_ports(service):
+        return f"{min(ports)} is the port of a database"
+    if not any(_shared_mounts(site, service) for site in sites):
+        return "it shares none of its volumes with the site"
+    is_upstream = any(service.name in site.upstreams for site in sites)
+    folder = _private_folder(service, sites)
+    if folder and (service.image.volumes or not is_upstream):
+        return f"it keeps {folder} to itself"
+    return ""
+
+
+def _database_ports(service: Service) -> frozenset[int]:
+    return _DATABASE_PORTS.intersection(service.offered_ports)
+
+
+def _written_mounts(service: Service) -> list[Mount]:
+    """Return the mounts that may hold a database. A single file from the checkout is taken for configuration."""
+    return [mount for mount in service.mounts if mount.holds_data and mount.storage is not Storage.SEEDED]
+
+
+def _private_folder(service: Service, others: Collection[Service]) -> str:
+    """Return a folder that a service writes, and that none of the others has; empty if there is none."""
+    shared: set[tuple[Storage, str]] = set()
+    for other in others:
+        shared.update(mount.store for mount in other.mounts if mount.source)
+    for mount in _written_mounts(service):
+        if mount.store not in shared:
+            return mount.target
+    return ""
+
+
+# --- apps and proxies ----------------------------------------------------------------------------------------------
+
+
+def sites_in_front(project: Project, service: Service) -> dict[str, str]:
+    """Return the sites whose app a service is, or would be as a worker, each with the reason."""
+    sites = project.services_of_kind(Kind.SITE)
+    reasons = {}
+    for site in sites:
+        if service.declared_kind == APP and (len(sites) == 1 or site.uses(service.name)):
+            reasons[site.name] = "the file says so"
+        elif not service.declared_kind and (reason := _app_reason(site, service)):
+            reasons[site.name] = reason
+    return reasons
+
+
+def _app_reason(site: Service, service: Service) -> str:
+    """Return why a service looks like the app behind a site; empty if it does not."""
+    if service.name in site.upstreams:
+        return f"the configuration of {site.name} passes requests to it"
+    if _is_named_as_worker(service) or is_named_as_job(service) or site.order == "start-first":
+        return ""
+    has_same_image = site.image.fingerprint == service.image.fingerprint
+    if not site.uses(service.name):
+        has_unknown_upstreams = _is_nginx(site) and not site.upstreams
+        is_likely = has_unknown_upstreams and has_same_image and service.restart in _RESTARTS_ALWAYS
+        return f"{site.name} runs nginx from the same image" if is_likely else ""
+    if has_same_image:
+        return f"{site.name} uses it, and they share an image"
+    if shared := _shared_mounts(site, service):
+        return f"{site.name} uses it, and they share {shared[0].target}"
+    return ""
+
+
+def _shared_mounts(site: Service, service: Service) -> list[Mount]:
+    """Return the service's mounts that the site has too, and that one of the two writes."""
+    shared = []
+    for mount in service.mounts:
+        is_for_sockets = _SOCKET_PATH.search(mount.target) or _SOCKET_PATH.search(mount.source)
+        if is_for_sockets or mount.target.startswith("/etc/"):
+            continue
+        site_mounts = [other for other in site.mounts if other.source and other.store == mount.store]
+        if site_mounts and any(either.holds_data for either in (mount, *site_mounts)):
+            shared.append(mount)
+    return shared
+
+
+def may_proxy(proxy: Service, service: Service, *, is_its_site: bool) -> bool:
+    """Return whether one service may pass requests on to another, although its configuration does not show that."""
+    if service.kind is Kind.SITE and _is_nginx(proxy) and proxy.connects_to(service.name):
+        return True
+    is_same_program = proxy.image.fingerprint == service.image.fingerprint and not _is_nginx(proxy)
+    return is_its_site and not is_same_program
+
+
+def _is_nginx(service: Service) -> bool:
+    signs = [service.name, service.image.labels.get("maintainer", "")]
+    signs += [mount.target for mount in service.mounts if mount.target.startswith("/etc/")]
+    signs += service.definition.get("command", ())
+    return any("nginx" in sign.lower() for sign in signs)
+
+
+# --- jobs ----------------------------------------------------------------------------------------------------------
+
+
+def may_prepare_sites(project: Project, service: Service) -> bool:
+    """Return whether a worker looks like an init job, for which an app may wait without a depends_on."""
+    is_long_running = service.restart in _RESTARTS_ALWAYS or _is_named_as_worker(service)
+    follows_migration = COMPLETED in service.needs.values()
+    return not is_long_running and not follows_migration and not _needs_site(project, service)
+
+
+def _needs_site(project: Project, service: Service) -> bool:
+    """Return whether a service is a site or its app, or uses one, also by way of others."""
+    reached = [service]
+    for user in reached:
+        is_app = user.kind is Kind.WORKER and sites_in_front(project, user)
+        if user.kind is Kind.SITE or is_app:
+            return True
+        for name, other in project.services.items():
+            if user.uses(name) and other not in reached:
+                reached.append(other)
+    return False
+
+
+def is_named_as_job(service: Service) -> bool:
+    """Return whether its name has a word such as `init` or `seed`."""
+    return bool(_JOB_NAME.search(service.name))
+
+
+def _is_named_as_worker(service: Service) -> bool:
+    return bool(_WORKER_NAME.search(service.name))
+
+
+# --- for the plan --------------------------------------------------------------------------------------------------
+
+
+def doubts(project: Project) -> Iterator[tuple[str, str]]:
+    """Yield each service whose kind is in doubt, with the reason for the guess and the key that overrides it."""
+    for service in project.services_of_kind(Kind.WORKER):
+        if service.declared_kind:
+            continue
+        for site, reason in sites_in_front(project, service).items():
+            remedy = "If not, set its x-rosterd.kind: worker, or data"
+            yield service.name, f"is the app behind {site}, since {reason}. {remedy}"
+
+    for service in _guessed_data(project):
+        if sites := sites_in_front(project, service):
+            reason = _database_reason(project, service) or "it was released as data"
+            remedy = f"If it is the app behind {min(sites)}, and may be rolled back, set its x-rosterd.kind: app"
+        elif not _database_ports(service):
+            reason = f"it writes {_private_folder(service, [])}"
+            remedy = "If it is no database, and may be rolled back, set its x-rosterd.kind: worker"
+        else:
+            continue
+        yield service.name, f"counts as data, since {reason}. {remedy}"
