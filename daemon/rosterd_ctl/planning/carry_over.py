@@ -12,20 +12,24 @@ from rosterd_ctl.project.ownership import ownership_of, stays_readable
 from rosterd_ctl.remote.running import DETAILS, Container, HostState
 from rosterd_ctl.state.history import History
 
-_OF_PROXY: Final = frozenset(("http_proxy", "https_proxy", "ftp_proxy", "all_proxy", "no_proxy"))
+_PROXY_VARIABLES: Final = frozenset(("http_proxy", "https_proxy", "ftp_proxy", "all_proxy", "no_proxy"))
 
 
 def carry_over(project: Project, hosts: Sequence[HostState], history: History) -> Project:
+    """Return the project with what its services keep from their last release."""
     services = {}
     for name, service in project.services.items():
-        spelled = _as_released(service, history.services.get(name))
+        carried = _keep_released_notation(service, history.services.get(name))
         proxy = _client_proxy(service, hosts, history)
-        services[name] = spelled.with_options({"proxy": proxy}) if proxy else spelled
+        services[name] = carried.with_options({"proxy": proxy}) if proxy else carried
     return replace(project, services=services)
 
 
-def _as_released(service: Service, released: Service | None) -> Service:
-    """A container's digest covers the spelling of the Compose version that has read the file."""
+def _keep_released_notation(service: Service, released: Service | None) -> Service:
+    """Return a service with its released keys, if the new ones mean the same.
+
+    A container's digest covers the spelling of the Compose version that has read the file.
+    """
     if released is None or normalized(_own_keys(service)) != normalized(_own_keys(released)):
         return service
     others = {key: value for key, value in service.definition.items() if key not in _own_keys(service)}
@@ -53,10 +57,13 @@ def _client_proxy(service: Service, hosts: Sequence[HostState], history: History
 
 
 def _added_variables(container: Container, host: HostState, history: History) -> dict[str, str]:
+    """Return a container's proxy variables that come neither from its image nor from the file."""
     origin = history.project_with(container.service, container.release)
-    of_file = origin.services[container.service].environment if origin else {}
+    file_variables = origin.services[container.service].environment if origin else {}
     own = container.environment.items() - host.image_environments.get(container.image_id, {}).items()
-    return {name: value for name, value in sorted(own) if name.lower() in _OF_PROXY and name not in of_file}
+    return {
+        name: value for name, value in sorted(own) if name.lower() in _PROXY_VARIABLES and name not in file_variables
+    }
 
 
 def predates_details(service: str, hosts: Sequence[HostState]) -> bool:
@@ -76,15 +83,18 @@ def has_been_open(hosts: Sequence[HostState], history: History, service: Service
 
 
 def keep_private_modes(project: Project, history: History) -> Project:
-    """Git does not store who may read a file, so a colleague's clone would open a key to all users."""
+    """Return the project with no file more readable than in the last release.
+
+    Git does not store who may read a file, so a colleague's clone would open a key to all users.
+    """
     services = dict(project.services)
     for name in services.keys() & history.services.keys():
-        mounts = tuple(_as_private(mount, history.services[name]) for mount in services[name].mounts)
+        mounts = tuple(_keep_private(mount, history.services[name]) for mount in services[name].mounts)
         services[name] = replace(services[name], mounts=mounts)
     return replace(project, services=services)
 
 
-def _as_private(mount: Mount, released: Service) -> Mount:
+def _keep_private(mount: Mount, released: Service) -> Mount:
     owned = ownership_of(released, mount)
     if owned is None or mount.target in released.details.get("access", {}):
         return mount

@@ -1,4 +1,7 @@
-"""What stands in the way of starting a service on a host, and what the user has to agree to. Pure."""
+"""The refusals of a plan: what stands in the way of starting a service on a host. Pure.
+
+Each check yields its obstacles as texts with a remedy. `obstacles` lists the checks, and `--yes` overrides none.
+"""
 
 from __future__ import annotations
 
@@ -8,18 +11,16 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning import reachability, snapshot_checks
-from rosterd_ctl.planning.definitions import Definitions, lenders
-from rosterd_ctl.planning.placement import shipped_path
+from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
-from rosterd_node.tag_names import ALLOW, RULES
 from rosterd_node.tags import switch
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
 """These need Compose to start and stop the container, and a release has it only create one."""
-_OF_BALANCER: Final = (Port("", 80), Port("", 443))
+_BALANCER_PORTS: Final = (Port("", 80), Port("", 443))
 
 
 def label_errors(project: str, service: Service) -> list[str]:
@@ -31,6 +32,7 @@ def label_errors(project: str, service: Service) -> list[str]:
 
 
 def label_warnings(project: str, service: Service) -> list[str]:
+    """Return what the registrar would log about the labels."""
     return [each.reason for each in findings.of_labels(service.to_container(project), service.offered_ports)]
 
 
@@ -41,23 +43,26 @@ def obstacles(definitions: Definitions, service: Service, host: HostState, start
             yield f"a release does not apply `{key}`: do that in the image's entrypoint, or in a migration"
     yield from _moved_mounts(definitions, service, host)
     yield from reachability.obstacles(definitions, service, host, started)
-    yield from _attachments(definitions, service, host)
-    yield from _taken(service, host)
+    yield from _broken_attachments(definitions, service, host)
+    yield from _taken_names_and_ports(service, host)
     for other, problem in shared_routes(definitions.project, service):
-        if Kind.MIGRATION not in (service.kind, other.kind) and not _run_with_one_route(definitions, service, other):
+        if Kind.MIGRATION not in (service.kind, other.kind) and not _already_share_route(definitions, service, other):
             yield problem
-    yield from _networks(definitions, service, host)
-    yield from _volumes(definitions, service, host)
+    yield from _network_conflicts(definitions, service, host)
+    yield from _volume_conflicts(definitions, service, host)
     yield from snapshot_checks.obstacles(definitions, service, host)
 
 
 def lost_variables(service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
-    """An optional variable that has had a value is more likely missing from this machine than meant to go."""
+    """Yield the optional variables that have had a value, and have none now.
+
+    Such a value is more likely missing from this machine than meant to go.
+    """
     had = {name for name, value in released.environment.items() if value} if released else set()
     for host in hosts:
         for container in host.present(service.name):
-            of_image = host.image_environments.get(container.image_id, {})
-            had.update(name for name, value in container.environment.items() - of_image.items() if value)
+            image_variables = host.image_environments.get(container.image_id, {})
+            had.update(name for name, value in container.environment.items() - image_variables.items() if value)
     if released:  # Docker's client sets a proxy's variables by itself
         had.difference_update(released.unset_variables)
     for name in sorted(had.intersection(service.unset_variables)):
@@ -68,7 +73,10 @@ def lost_variables(service: Service, hosts: Collection[HostState], released: Ser
 
 
 def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
-    """Docker would create it empty, and the app would start as if it were new."""
+    """Yield the volumes and folders that are recorded, but gone.
+
+    Docker would create it empty, and the app would start as if it were new.
+    """
     for mount in mounts:
         if mount.source in host.missing:
             yield (
@@ -78,6 +86,7 @@ def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:
 
 
 def require_data(mounts: Iterable[Mount], host: HostState) -> None:
+    """Raise Refused if any of these mounts has lost its data."""
     if cause := next(missing_data(mounts, host), ""):
         raise Refused(cause)
 
@@ -94,10 +103,10 @@ def renaming_obstacles(
                 f"{_removal_command(container, there)}"
             )
     for host in definitions.placement.hosts[service.name]:
-        for mount in (each for each in definitions.mounts(service, host) if each.holds_data):
+        for mount in definitions.mounts(service, host):
             for there, container in departing:
                 before = container.mounts.get(mount.target)
-                if not before or not before.holds_data:
+                if not mount.holds_data or not before or not before.holds_data:
                     continue
                 if (there.name, before.source) != (host.name, mount.source):
                     yield (
@@ -118,6 +127,7 @@ def _removal_command(container: Container, host: HostState) -> str:
 
 
 def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the targets at which a new container would find other data than the present one."""
     for container in host.present(service.name):
         for mount in definitions.mounts(service, host):
             present = container.mounts.get(mount.target)
@@ -130,7 +140,8 @@ def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -
                 )
 
 
-def _attachments(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _broken_attachments(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the uses of another container, as by `network_mode` or `links`, that a release would break."""
     linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
     for other in definitions.project.services.values():
         if other.name in service.attached_to | linked and host not in definitions.placement.hosts[other.name]:
@@ -140,8 +151,9 @@ def _attachments(definitions: Definitions, service: Service, host: HostState) ->
             yield f"{other.name} uses its container, and would lose it: stop {other.name} first, with {stop}"
 
 
-def _taken(service: Service, host: HostState) -> Iterator[str]:
-    if host.has_balancer and any(port.collides_with(own) for port in service.fixed_ports for own in _OF_BALANCER):
+def _taken_names_and_ports(service: Service, host: HostState) -> Iterator[str]:
+    """Yield the container name, the ports and the routes that something else on the host has."""
+    if host.has_balancer and any(port.collides_with(own) for port in service.fixed_ports for own in _BALANCER_PORTS):
         yield f"the balancer on {host.name} has the ports 80 and 443: remove `ports`, since a site needs none"
     siblings = [each for each in host.containers if each.service != service.name]
     for other in (*host.neighbours, *siblings):
@@ -164,29 +176,29 @@ def shared_routes(project: Project, service: Service) -> Iterator[tuple[Service,
     """Yield the other services with a route of this one, as when they inherit its labels through a YAML anchor."""
     routes = _enabled_routes(service.labels)
     others = [other for other in project.services.values() if other.name != service.name]
-    others = [other for other in others if routes & _enabled_routes(other.labels)]
-    for other in others:
-        route = min(routes & _enabled_routes(other.labels))
-        yield (
-            other,
-            (
-                f"it shares the route {route} with {', '.join(sharer.name for sharer in others)}: give each service "
-                f"that is not the site `labels: []`, or the label {PREFIX}enable=false"
-            ),
-        )
+    sharers = [other for other in others if routes & _enabled_routes(other.labels)]
+    names = ", ".join(sharer.name for sharer in sharers)
+    remedy = f"give each service that is not the site `labels: []`, or the label {PREFIX}enable=false"
+    for sharer in sharers:
+        route = min(routes & _enabled_routes(sharer.labels))
+        yield sharer, f"it shares the route {route} with {names}: {remedy}"
 
 
-def _run_with_one_route(definitions: Definitions, one: Service, other: Service) -> bool:
+def _already_share_route(definitions: Definitions, one: Service, other: Service) -> bool:
+    """Return whether two services run with a common route today, so that a release makes nothing worse."""
+
     def running_routes(service: Service) -> set[str]:
-        containers = (
-            found for host in definitions.placement.hosts[service.name] for found in host.running(service.name)
-        )
-        return {route for container in containers for route in _enabled_routes(container.labels)}
+        routes = set()
+        for host in definitions.placement.hosts[service.name]:
+            for container in host.running(service.name):
+                routes |= _enabled_routes(container.labels)
+        return routes
 
     return bool(running_routes(one) & running_routes(other))
 
 
 def _enabled_routes(labels: Mapping[str, str]) -> set[str]:
+    """Return the routes of a container, unless its labels turn it off."""
     others = dict(labels)
     return set() if switch(others.pop(f"{PREFIX}enable", "true")) is False else _routes(others)
 
@@ -199,7 +211,8 @@ def _routes(labels: Mapping[str, str]) -> set[str]:
     return {f"{name}{path}" for name in names for path in paths or [""]}
 
 
-def _networks(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _network_conflicts(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the networks that a host lacks, or has with other settings."""
     for key in service.definition.get("networks", ()):
         network = definitions.project.networks[key]
         name, present = network["name"], host.networks.get(network["name"])
@@ -211,7 +224,8 @@ def _networks(definitions: Definitions, service: Service, host: HostState) -> It
             yield f"the network {name} has changed, and Docker cannot change one that is in use: give it a new name"
 
 
-def _volumes(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+def _volume_conflicts(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield the volumes that a host lacks, or has with another driver."""
     for name in (mount.source for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source):
         volume, present = definitions.project.volumes[name], host.volumes.get(name)
         if volume.get("external"):
@@ -240,71 +254,3 @@ def _is_same_network(network: Document, present: Document) -> bool:
 def _has_same_driver(defined: Document, present: Document) -> bool:
     has_options = defined.get("driver_opts", {}).items() <= (present["Options"] or {}).items()
     return bool(has_options and defined.get("driver", present["Driver"]) == present["Driver"])
-
-
-# --- questions ---------------------------------------------------------------------------------------------------
-
-
-def questions(project: str, service: Service, hosts: Collection[HostState], released: Service | None) -> Iterator[str]:
-    """Yield the changes that may come from the wrong checkout. No variable's value is among them."""
-    present = [(host, container) for host in hosts for container in host.present(service.name)]
-    variables, secrets = set[str](), set[str]()
-    targets = {mount.target for mount in service.mounts if mount.is_writable or not mount.digest}
-    for host, container in present:
-        variables |= _changed_variables(service, container, host.image_environments.get(container.image_id, {}))
-        yield from lost_protections(container.labels, service.labels)
-        for mount in service.mounts:
-            mounted = container.mounts.get(mount.target)
-            if mount.is_secret and mounted and not mounted.source.startswith(shipped_path(project, mount)):
-                secrets.add(mount.target)
-        lending = (lender for entry in service.definition.get("volumes_from", ()) for lender in lenders(entry, host))
-        kept = targets.union(*(lender.mounts for lender in lending))
-        for mount in container.mounts.values():
-            if mount.holds_data and mount.target not in kept and mount.source not in host.untouched:
-                yield f"no longer has {mount.source} on {host.name} at {mount.target}"
-    if released and not present:
-        yield from lost_protections(released.labels, service.labels)
-        variables = {name for name, _ in service.environment.items() ^ released.environment.items()}
-        secrets = {mount.target for mount in service.mounts if mount.is_secret and mount not in released.mounts}
-    if variables:
-        yield f"these variables change: {', '.join(sorted(variables))}"
-    if secrets:
-        yield f"these secrets are replaced: {', '.join(sorted(secrets))}"
-
-
-def lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:
-    """A rollback or an old checkout brings back the labels from before a site was closed."""
-    for label, value in sorted(before.items()):
-        if not label.startswith(PREFIX):
-            continue
-        had, has = _items(value), _items(after.get(label, ""))
-        if label.endswith(f".{RULES}") and had - has:
-            yield f"{label} no longer has {', '.join(sorted(had - has))}, which may open the site"
-        if label.endswith(f".{ALLOW}") and (label not in after or has - had):
-            yield f"{label} may admit further clients"
-
-
-def _items(value: str) -> set[str]:
-    return set(value.replace(",", " ").split())
-
-
-def data_questions(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
-    """Yield the new mounts that would take another project's data, or hide this one's."""
-    mounted = {mount.source for each in host.present(service.name) for mount in each.mounts.values()}
-    data_paths = definitions.placement.layout.paths.get(host.name, {})
-    for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
-        if mount.storage is Storage.SHIPPED and data_paths.get(mount.source) in mounted:
-            yield f"gets {mount.source} from this checkout, and no longer what was written on {host.name}"
-        if not placed.holds_data or placed.source in mounted:
-            continue
-        for other in host.neighbours:
-            if any(each.holds_data and each.source == placed.source for each in other.mounts.values()):
-                yield f"writes {placed.source} on {host.name}, as {other.name} of another project does"
-
-
-def _changed_variables(service: Service, container: Container, of_image: Mapping[str, str]) -> set[str]:
-    changed = {name for name, _ in service.environment.items() - container.environment.items()}
-    own = {name for name, _ in container.environment.items() - of_image.items()}
-    # Docker's client adds those of its own configuration.
-    removed = {name for name in own - service.environment.keys() if not name.lower().endswith("_proxy")}
-    return changed | removed

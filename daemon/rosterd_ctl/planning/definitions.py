@@ -16,12 +16,15 @@ from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, C
 
 @dataclass(frozen=True, slots=True)
 class Definitions:
+    """A project as it is placed on the hosts."""
+
     project: Project
     placement: Placement
     undetailed: Collection[str] = ()
     """The services whose new containers stay like those of 0.5.0, which any details match."""
 
     def mounts(self, service: Service, host: HostState) -> list[Mount]:
+        """Return a service's mounts on one host, as volumes and absolute paths."""
         return mounts_on(self.project.name, service, host, self.placement.layout)
 
     def borrowed(self, service: Service, host: HostState) -> set[str]:
@@ -69,8 +72,11 @@ class Definitions:
         return names
 
     def matches(self, labels: Mapping[str, str], service: Service, host: HostState) -> bool:
-        """Further names and details are no part of the digest, so that a container of 0.5.0 stays current."""
-        if labels.get(DETAILS) not in (None, _hash_of(service.details)):
+        """Return whether a container with these labels has the present definition.
+
+        Further names and details are no part of the digest, so that a container of 0.5.0 stays current.
+        """
+        if labels.get(DETAILS) not in (None, _hash(service.details)):
             return False
         has_peers = labels.get(PEERS) in (None, json.dumps(self.further_names(service, host)))
         return (has_peers or service.kind is Kind.DATA) and labels.get(DIGEST) == self.digest(service, host)
@@ -85,16 +91,19 @@ class Definitions:
         definition = {key: value for key, value in service.container_definition.items() if key != "depends_on"}
         networks = [self.project.networks[key]["name"] for key in sorted(definition.get("networks", ()))]
         parts = (definition, service.image.fingerprint, mounts, networks, self._extra_hosts(service, host))
-        return _hash_of(parts)
+        return _hash(parts)
 
     def document(self, host: HostState, release: int) -> Document:
-        """What the host has already is external in it, so that Compose cannot replace a network or a volume."""
+        """Return the Compose file of one host.
+
+        What the host has already is external in it, so that Compose cannot replace a network or a volume.
+        """
         services = [each for name, each in self.project.services.items() if host in self.placement.hosts[name]]
         mounts = (mount for each in services for mount in self.mounts(each, host))
         volumes = {}
         for name in {mount.source for mount in mounts if mount.storage is Storage.VOLUME and mount.source}:
             has_existed = name in host.volumes or name in host.missing
-            volumes[self._key_of(name)] = _external(name) if has_existed else self.project.volumes[name]
+            volumes[self._volume_key(name)] = _external(name) if has_existed else self.project.volumes[name]
         networks = {}
         for key in {key for each in services for key in each.definition.get("networks", ())}:
             network = self.project.networks[key]
@@ -107,13 +116,14 @@ class Definitions:
         }
 
     def _service(self, service: Service, host: HostState, release: int) -> Document:
+        """Return the definition of a service in that file."""
         definition = normalized(service.container_definition)
-        marks = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
+        own_labels = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
         names = self.further_names(service, host)
-        marks[PEERS] = json.dumps(names)
+        own_labels[PEERS] = json.dumps(names)
         if service.name not in self.undetailed:
-            marks[DETAILS] = _hash_of(service.details)
-        definition["labels"] = definition.get("labels", {}) | marks
+            own_labels[DETAILS] = _hash(service.details)
+        definition["labels"] = definition.get("labels", {}) | own_labels
         definition["image"] = service.image.release_tag(self.project.name)
         definition["pull_policy"] = "never"
         definition["environment"] = kept_proxy(service, host) | service.environment
@@ -130,7 +140,7 @@ class Definitions:
         return definition
 
     def _extra_hosts(self, service: Service, host: HostState) -> list[str]:
-        """The name of a service on another host leads to that host, where its port is published."""
+        """Return the entries that lead the name of a service on another host to its published port."""
         published = [each.name for each in self.remote_needs(service, host) if each.fixed_ports]
         return [
             f"{name}:{self.placement.hosts[name][0].address}"
@@ -152,11 +162,14 @@ class Definitions:
             bind = mount.options | {"create_host_path": mount.target not in service.required_mounts}
             return volume | {"type": "bind", "source": mount.source, "bind": bind}
         if mount.source:
-            volume["source"] = self._key_of(mount.source)
+            volume["source"] = self._volume_key(mount.source)
         return volume | {"type": "volume", "volume": mount.options}
 
-    def _key_of(self, volume: str) -> str:
-        """Compose labels a volume with its key, and a later `docker compose up` compares that."""
+    def _volume_key(self, volume: str) -> str:
+        """Return the key of a volume in the Compose file.
+
+        Compose labels a volume with its key, and a later `docker compose up` compares that.
+        """
         return str(self.project.volumes.get(volume, {}).get("x-key", volume))
 
 
@@ -176,7 +189,7 @@ def kept_proxy(service: Service, host: HostState) -> dict[str, str]:
     return next(iter(by_host.values()), {})
 
 
-def _hash_of(value: object) -> str:
+def _hash(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()
 
 

@@ -20,7 +20,10 @@ class ImageChange:
 
     @property
     def is_downgrade(self) -> bool:
-        """Dates say nothing across names, nor of a build, which may come from the cache."""
+        """True if the image is older than the one that it replaces.
+
+        Dates say nothing across names, nor of a build, which may come from the cache.
+        """
         if self.after.is_built or self.before.name not in ("", self.after.name):
             return False
         return bool(self.after.date) and self.after.date < self.before.date
@@ -34,6 +37,7 @@ class ImageChange:
 
 
 def image_changes(services: Sequence[Service], hosts: Sequence[HostState], history: History) -> list[ImageChange]:
+    """Return a change for each image that these services have last run, and will no longer run."""
     changes = []
     for service in services:
         released = (release.services.get(service.name) for release in history.releases)
@@ -46,7 +50,7 @@ def image_changes(services: Sequence[Service], hosts: Sequence[HostState], histo
 
 
 def format_changes(changes: Sequence[ImageChange]) -> Iterator[str]:
-    """Services with the same change share a line."""
+    """Yield the lines for the plan. Services with the same change share a line."""
     services: dict[str, list[str]] = {}
     for change in changes:
         services.setdefault(f"{_title(change.before)} -> {_title(change.after)}", []).append(change.service)
@@ -55,7 +59,10 @@ def format_changes(changes: Sequence[ImageChange]) -> Iterator[str]:
 
 
 def _title(image: Image) -> str:
-    """Services that share a build have a name each for it, which would only repeat the line."""
+    """Return how the plan names an image.
+
+    Services that share a build have a name each for it, which would only repeat the line.
+    """
     title = str(image) if image.name and not image.is_built else image.fingerprint[:8]
     return f"{title} ({image.date[:10]})" if image.date else title
 

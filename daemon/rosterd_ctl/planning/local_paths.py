@@ -37,7 +37,10 @@ def fixed_places(
 
 
 def _beside(path: LocalPath, known: dict[LocalPath, str]) -> str:
-    """Mounts that share files on this machine have to share them on the host."""
+    """Return the place that follows from a known path above or below this one; empty if there is none.
+
+    Mounts that share files on this machine have to share them on the host.
+    """
     for other, place in known.items():
         if f"{path.relative}/".startswith(f"{other.relative}/"):
             return place + path.relative.removeprefix(other.relative)
@@ -47,6 +50,7 @@ def _beside(path: LocalPath, known: dict[LocalPath, str]) -> str:
 
 
 def _earlier_devices(path: LocalPath, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    """Yield the places that a volume's device has had."""
     options = [host.volumes[path.volume]["Options"] for host in hosts if path.volume in host.volumes]
     if history.current:
         options.append(history.current.volumes.get(path.volume, {}).get("driver_opts"))
@@ -54,6 +58,7 @@ def _earlier_devices(path: LocalPath, hosts: Sequence[HostState], history: Histo
 
 
 def _earlier_sources(path: LocalPath, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    """Yield the places that a mount has had, the most reliable one first."""
     if released := history.project_with(path.service):
         for mount in released.services[path.service].mounts:
             if mount.target == path.target and mount.storage is not Storage.VOLUME:

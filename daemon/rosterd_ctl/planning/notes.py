@@ -15,14 +15,29 @@ from rosterd_ctl.state.history import History
 
 
 def service_notes(definitions: Definitions, created: Sequence[Service], history: History) -> Iterator[str]:
+    """Yield the notes on all services. `created` are those that get new containers."""
     started = [service.name for service in created]
     for service in definitions.project.services.values():
         is_created = service.name in started
-        own = _of_created(definitions, service, started) if is_created else _of_untouched(definitions, service)
-        yield from (f"{service.name}: {note}" for note in (*own, *_of_this_machine(definitions, service)))
-        yield from _of_mounts(definitions, service, is_created=is_created)
-    lasting = (service for service in created if service.kind is not Kind.MIGRATION)
-    if names := [service.name for service in lasting if not service.restart and not history.is_job(service.name)]:
+        if is_created:
+            notes = list(_created_service_notes(definitions, service, started))
+        else:
+            notes = list(_untouched_service_notes(definitions, service))
+        notes += _deploying_machine_notes(definitions, service)
+        for note in notes:
+            yield f"{service.name}: {note}"
+        yield from _mount_notes(definitions, service, is_created=is_created)
+    yield from _restart_policy_notes(created, history)
+
+
+def _restart_policy_notes(created: Sequence[Service], history: History) -> Iterator[str]:
+    """Yield one note for all services that are meant to keep running, and that Docker would not restart."""
+    names = []
+    for service in created:
+        runs_once = service.kind is Kind.MIGRATION or history.is_job(service.name)
+        if not runs_once and not service.restart:
+            names.append(service.name)
+    if names:
         yield (
             f"without a restart policy, a crash or a reboot ends {', '.join(names)}: "
             'add `restart: unless-stopped`, or `restart: "no"` for a job that is meant to end'
@@ -30,6 +45,7 @@ def service_notes(definitions: Definitions, created: Sequence[Service], history:
 
 
 def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> Iterator[str]:
+    """Yield a note for each host of the file on which nothing would run, with the reason."""
     reasons = []
     for site in definitions.project.services_of_kind(Kind.SITE):
         if site.hosts:
@@ -42,7 +58,7 @@ def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> 
             yield f"no service runs on {host.name}, since {reason}"
 
 
-def _of_created(definitions: Definitions, service: Service, started: Sequence[str]) -> Iterator[str]:
+def _created_service_notes(definitions: Definitions, service: Service, started: Sequence[str]) -> Iterator[str]:
     yield from checks.label_warnings(definitions.project.name, service)
     yield from (problem for _, problem in checks.shared_routes(definitions.project, service))
     if service.unset_variables:
@@ -67,7 +83,7 @@ def _of_created(definitions: Definitions, service: Service, started: Sequence[st
 
 
 def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
-    """Do not suggest a key that would be refused."""
+    """Return whether to suggest `x-rosterd.snapshot`: the site has data, and the key would not be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
         return False
     with_key = site.with_options({"snapshot": True})
@@ -78,10 +94,11 @@ def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
     return any(mount.holds_data for mount in site.mounts)
 
 
-def _of_untouched(definitions: Definitions, service: Service) -> Iterator[str]:
+def _untouched_service_notes(definitions: Definitions, service: Service) -> Iterator[str]:
+    """Yield what a service lacks because an older rosterctl has created its containers."""
     for host in definitions.placement.hosts[service.name]:
-        is_of_old_client = any(PEERS not in container.labels for container in host.running(service.name))
-        if is_of_old_client and service.kind is not Kind.DATA and (names := definitions.further_names(service, host)):
+        is_from_old_client = any(PEERS not in container.labels for container in host.running(service.name))
+        if is_from_old_client and service.kind is not Kind.DATA and (names := definitions.further_names(service, host)):
             yield f"on {host.name} it can look up {', '.join(names)} only after its next change"
         for container in host.present(service.name):
             if container.release is not None and service.kind is not Kind.MIGRATION:
@@ -93,22 +110,22 @@ def _corrections(definitions: Definitions, service: Service, host: HostState, co
     """Yield what a new container would have, although this one counts as current."""
     for hiding in _hiding_volumes(definitions, service, host, container):
         yield f"it has a volume of its own at {hiding.target}, and gets that of volumes_from"
-    is_of_old_client = DETAILS not in container.labels
-    if is_of_old_client and service.required_mounts:
+    is_from_old_client = DETAILS not in container.labels
+    if is_from_old_client and service.required_mounts:
         yield f"a missing source of {', '.join(service.required_mounts)} keeps it from starting"
-    if is_of_old_client and "seccomp" in service.details:
+    if is_from_old_client and "seccomp" in service.details:
         yield "an edit of its seccomp profile applies"
     for mount in service.mounts:
         mounted = container.mounts.get(mount.target)
         if not mounted or not mounted.source.startswith(shipped_path(definitions.project.name, mount)):
             continue
-        is_unowned = is_of_old_client and mounted.source in host.untouched and ownership_of(service, mount)
+        is_unowned = is_from_old_client and mounted.source in host.untouched and ownership_of(service, mount)
         if is_unowned or mounted.source != owned_path(definitions.project.name, service, mount):
             yield f"{mount.target} gets its owner and mode"
 
 
 def _hiding_volumes(definitions: Definitions, service: Service, host: HostState, container: Container) -> list[Mount]:
-    """0.5.0 has put an empty volume over one of `volumes_from`."""
+    """Return the empty volumes that 0.5.0 has put over those of `volumes_from`."""
     lending = [lender for entry in service.definition.get("volumes_from", ()) for lender in lenders(entry, host)]
     lent = {mount.source for lender in lending for mount in lender.mounts.values()}
     borrowed = definitions.borrowed(service, host)
@@ -116,7 +133,7 @@ def _hiding_volumes(definitions: Definitions, service: Service, host: HostState,
     return [mount for mount in mounts if mount.target in borrowed and mount.source not in lent]
 
 
-def _of_this_machine(definitions: Definitions, service: Service) -> Iterator[str]:
+def _deploying_machine_notes(definitions: Definitions, service: Service) -> Iterator[str]:
     """Yield what a service has from the machine that once deployed it."""
     for host in definitions.placement.hosts[service.name]:
         if names := kept_proxy(service, host):
@@ -132,7 +149,8 @@ def _of_this_machine(definitions: Definitions, service: Service) -> Iterator[str
                 yield f"{mount.target} is {mount.source} of {host.name}, and empty if that is missing: {remedy}"
 
 
-def _of_mounts(definitions: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:
+def _mount_notes(definitions: Definitions, service: Service, *, is_created: bool) -> Iterator[str]:
+    """Yield where a service's data lies on each host, if that is not obvious from the file."""
     for host in definitions.placement.hosts[service.name]:
         for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
             where = f"{placed.source} on {host.name}"

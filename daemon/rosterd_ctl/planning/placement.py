@@ -27,9 +27,12 @@ class Placement:
 
 
 def place(project: Project, urls: Sequence[str], hosts: Sequence[HostState], before: Layout) -> Placement:
-    """`urls` are the project's `x-rosterd.hosts`, and `hosts` all that were reached. Raises Refused."""
+    """Decide where each service runs. Raises Refused.
+
+    `urls` are the project's `x-rosterd.hosts`, `hosts` all that were reached, and `before` is from the history.
+    """
     listed = _hosts_at(urls, hosts)
-    data_at = {name: _data_hosts(project, each, hosts, before) for name, each in project.services.items()}
+    data_at = {name: _data_hosts(project, service, hosts, before) for name, service in project.services.items()}
     first = _first_host(project, listed, data_at, before)
     placed: dict[str, Sequence[HostState]] = {}
     for name, service in project.services.items():
@@ -45,20 +48,39 @@ def place(project: Project, urls: Sequence[str], hosts: Sequence[HostState], bef
         if service.kind is Kind.MIGRATION and len(placed[name]) > 1:
             raise Refused(f"{name} is a migration, and runs once: name one host in its x-rosterd.hosts")
     for name, service in project.services.items():
-        # A guess does not multiply a service, which may be one that has to run once.
+        # Only a declared app follows its sites. A guessed one may be a service that has to run once.
         if service.declared_kind == APP and not service.hosts and not project.data_of(service):
-            sites = units.sites_of(project, service)
-            placed[name] = [host for host in hosts if any(host in placed[site] for site in sites)] or placed[name]
+            placed[name] = _hosts_running(units.sites_of(project, service), placed, hosts) or placed[name]
     _refuse_split_data(project, placed)
-    with_data = [name for name, each in project.services.items() if project.data_of(each)]
-    in_use = [host for host in hosts if host.containers or any(host in each for each in placed.values())]
-    layout = Layout(
-        first_host=first.name,
-        urls={host.name: host.url for host in in_use},
-        data_hosts=before.data_hosts | {name: tuple(host.name for host in placed[name]) for name in with_data},
-        paths=before.paths | {host.name: _paths(project, placed, host, before) for host in in_use},
-    )
-    return Placement(placed, layout)
+    return Placement(placed, _next_layout(project, placed, first, hosts, before))
+
+
+def _hosts_running(
+    services: Collection[str], placed: Mapping[str, Sequence[HostState]], hosts: Sequence[HostState]
+) -> list[HostState]:
+    """Return the hosts on which any of these services is placed."""
+    return [host for host in hosts if any(host in placed[name] for name in services)]
+
+
+def _next_layout(
+    project: Project,
+    placed: Mapping[str, Sequence[HostState]],
+    first: HostState,
+    hosts: Sequence[HostState],
+    before: Layout,
+) -> Layout:
+    """Return what the history remembers of a placement. It forgets no data, also of a service that is gone."""
+    data_hosts = dict(before.data_hosts)
+    for name, service in project.services.items():
+        if project.data_of(service):
+            data_hosts[name] = tuple(host.name for host in placed[name])
+    with_services = _hosts_running(project.services, placed, hosts)
+    urls, paths = {}, dict(before.paths)
+    for host in hosts:
+        if host.containers or host in with_services:
+            urls[host.name] = host.url
+            paths[host.name] = _paths(project, placed, host, before)
+    return Layout(first.name, urls, data_hosts, paths)
 
 
 def placement_on(
@@ -112,6 +134,7 @@ def _first_host(
 
 
 def _host_with_data(service: Service, names: set[str], listed: Sequence[HostState]) -> HostState:
+    """Return the one host that has a service's data. Raises Refused if there are several, or if it is not listed."""
     if len(names) > 1:
         raise Refused(
             f"{service.name} has data on {' and '.join(sorted(names))}, which may differ: remove its containers "
@@ -122,6 +145,7 @@ def _host_with_data(service: Service, names: set[str], listed: Sequence[HostStat
 
 
 def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]) -> None:
+    """Raise Refused if a host with the data, among `names`, is not among the allowed ones."""
     if left := sorted(names - {host.name for host in allowed}):
         raise Refused(
             f"{service.name} has its data on {left[0]}, and would lose it: keep that host in x-rosterd.hosts. To move "
@@ -131,6 +155,8 @@ def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]
 
 
 def _refuse_split_data(project: Project, placed: Mapping[str, Sequence[HostState]]) -> None:
+    """Raise Refused if two services share data and would run apart, unless the file places both."""
+
     def stores(service: Service) -> set[str]:
         return {mount.source for mount in project.data_of(service) if mount.source}
 
@@ -148,12 +174,18 @@ def _refuse_split_data(project: Project, placed: Mapping[str, Sequence[HostState
 
 
 def shipped_path(project: str, mount: Mount) -> str:
-    """Each content has a folder of its own, so that the old version keeps its files."""
+    """Return where a source that travels lies on a host.
+
+    Each content has a folder of its own, so that the old version keeps its files.
+    """
     return f"{project_folder(project)}/{mount.storage}/{mount.digest}/content"
 
 
 def owned_path(project: str, service: Service, mount: Mount) -> str:
-    """Other services and older versions read the shipped files too, so another owner needs another copy."""
+    """Return where a service finds a source that travels.
+
+    Other services and older versions read the shipped files too, so another owner needs another copy.
+    """
     owned = ownership_of(service, mount)
     if owned and mount.storage is Storage.SHIPPED:
         return f"{shipped_path(project, mount)}-{owned.digest}"
@@ -191,6 +223,7 @@ def _paths(
 
 
 def _paths_in_use(project: str, services: Sequence[Service], host: HostState) -> Iterator[tuple[str, Mount, str]]:
+    """Yield each container that has a relative source, with the mount and the host's path."""
     for service in services:
         for container in host.present(service.name):
             for mount in service.mounts:
@@ -203,6 +236,7 @@ def _paths_in_use(project: str, services: Sequence[Service], host: HostState) ->
 
 
 def _new_path(project: str, mount: Mount, known: Mapping[str, str], host: HostState) -> str:
+    """Return the path for a relative source that a host has not had yet. Raises Refused."""
     if mount.storage is Storage.SEEDED:
         return shipped_path(project, mount)
     parts = [part for part in mount.source.split("/") if part != "."]

@@ -10,7 +10,7 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning import checks, notes
+from rosterd_ctl.planning import checks, notes, questions
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
@@ -137,11 +137,12 @@ def _created_by(steps: Sequence[Step]) -> list[Service]:
 
 
 def make_plan(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
-    """Raises Refused, with all obstacles."""
+    """Return the steps from what the hosts have to the requested project. Raises Refused, with all obstacles."""
     return Planner(request, hosts, history).plan()
 
 
-def _to_deploy(project: Project, history: History) -> Project:
+def _project_to_deploy(project: Project, history: History) -> Project:
+    """Return the project with its apps as workers. What the history knows as data stays data."""
     known_data = []
     for name in project.services:
         newest = history.project_with(name)
@@ -150,9 +151,11 @@ def _to_deploy(project: Project, history: History) -> Project:
     return guesses.promote_apps(project, known_data)
 
 
-def _to_roll_back(target: Project, history: History) -> Project:
+def _project_to_restore(target: Project, history: History) -> Project:
     """Return the earlier project with today's data services."""
-    services = {name: _as_known_now(service, history.services.get(name)) for name, service in target.services.items()}
+    services = {
+        name: _with_current_role(service, history.services.get(name)) for name, service in target.services.items()
+    }
     project = replace(target, services=services)
     for service in (*services.values(), *history.services.values()):
         if service.kind is Kind.DATA and (newest := history.project_with(service.name)):  # it may have been dropped
@@ -160,8 +163,11 @@ def _to_roll_back(target: Project, history: History) -> Project:
     return project
 
 
-def _as_known_now(earlier: Service, current: Service | None) -> Service:
-    """A key that corrects a guess holds for earlier releases too. And 0.5.0 has stored no upstreams."""
+def _with_current_role(earlier: Service, current: Service | None) -> Service:
+    """Return an earlier version of a service with the role that it has today.
+
+    A key that corrects a guess holds for earlier releases too. And 0.5.0 has stored no upstreams.
+    """
     if current is None:
         return earlier
     if current.declared_kind in (APP, Kind.WORKER) and earlier.kind in (Kind.DATA, Kind.WORKER):
@@ -172,6 +178,8 @@ def _as_known_now(earlier: Service, current: Service | None) -> Service:
 
 
 class Planner:
+    """Makes the plan of a deploy or a rollback. `RestartPlanner` varies it."""
+
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
         self._request, self._hosts, self._history = request, hosts, history
         self._released = history.current or Project(request.project.name, {})
@@ -182,7 +190,7 @@ class Planner:
 
     def _make_definitions(self) -> Definitions:
         request, hosts, history = self._request, self._hosts, self._history
-        prepared = _to_roll_back if request.is_rollback else _to_deploy
+        prepared = _project_to_restore if request.is_rollback else _project_to_deploy
         project = carry_over(prepared(request.project, history), hosts, history)
         return Definitions(project, place(project, request.urls, hosts, history.layout))
 
@@ -201,7 +209,7 @@ class Planner:
             result=self._result(untouched, outdated, removed),
             steps=steps,
             removed=removed,
-            left={service.name: self._why_left(service) for service in untouched if service.name not in stepped},
+            left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
             images=list(format_changes(changes)),
             notes=list(dict.fromkeys(self._notes(created))),
@@ -229,11 +237,13 @@ class Planner:
     # --- what differs ----------------------------------------------------------------------------------------------
 
     def _is_missing(self, service: Service) -> bool:
+        """Return whether one of its hosts has no container of a service that runs, or that has done its job."""
         if service.kind is Kind.MIGRATION:
             return False
         return not all(self._history.in_service(host, service.name) for host in self._placed[service.name])
 
     def _is_current(self, service: Service) -> bool:
+        """Return whether all hosts have just the containers that the file asks for."""
         if service.kind is Kind.MIGRATION:
             return self._has_run(service)
         for host in self._hosts:
@@ -245,6 +255,7 @@ class Planner:
         return True
 
     def _has_run(self, migration: Service) -> bool:
+        """Return whether this version of a migration has been run to its end."""
         if released := self._released.services.get(migration.name):
             return released.version == migration.version
         (host,) = self._placed[migration.name]
@@ -252,6 +263,7 @@ class Planner:
         return any(self._matches(each, migration, host) for each in completed)
 
     def _matches(self, container: Container, service: Service, host: HostState) -> bool:
+        """Return whether a container is what this release would create. Plain Compose may have made it."""
         if container.release is None:
             has_image = host.fingerprints.get(container.image_id) == service.image.fingerprint
             has_shipped_files = any(mount.storage is Storage.SHIPPED for mount in service.mounts)
@@ -263,7 +275,10 @@ class Planner:
         return has_passed and self._definitions.matches(container.labels, service, host)
 
     def _replicas(self, service: Service, host: HostState) -> int:
-        """Without a number in the file, a service that was scaled by hand keeps its size."""
+        """Return how many containers a service gets on a host.
+
+        Without a number in the file, a service that was scaled by hand keeps its size.
+        """
         if host not in self._placed[service.name]:
             return 0
         if service.kind is Kind.MIGRATION or service.fixed_ports or "container_name" in service.definition:
@@ -275,6 +290,7 @@ class Planner:
         return max(versions.values(), default=1)
 
     def _removed(self) -> list[str]:
+        """Return the services that have containers, and are no part of this release."""
         if self._request.named:
             return []
         present = {each.service for host in self._hosts for each in host.containers}
@@ -297,7 +313,7 @@ class Planner:
                 return
             begun.add(service.name)
             apps = self._changed_apps(service)
-            for earlier in self._before([*apps, service], due):
+            for earlier in self._predecessors([*apps, service], due):
                 add(earlier)
             # A missing app has started alone if something before its site depends on it.
             inside = tuple(self._step(app, site=service.name) for app in apps if app.name not in begun)
@@ -312,7 +328,7 @@ class Planner:
             add(service)
         return list(steps.values())
 
-    def _before(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
+    def _predecessors(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
         """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
         for part in unit:
             yield from (needed for needed in self._prerequisites(part) if needed not in unit)
@@ -326,7 +342,10 @@ class Planner:
         return Step(self._action(service), service, replicas, proxies=proxies)
 
     def _is_init_job(self, service: Service) -> bool:
-        """With Compose it would start together with the sites, so an app may wait for it without saying so."""
+        """Return whether a worker has to start before the sites.
+
+        With Compose it would start together with the sites, so an app may wait for it without saying so.
+        """
         if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
             return False
         # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
@@ -336,11 +355,13 @@ class Planner:
         return guesses.may_prepare_sites(self._project, service)
 
     def _changed_apps(self, site: Service) -> list[Service]:
+        """Return the outdated apps behind a site, in the order in which they start."""
         changed = {app.name: app for app in units.apps_of(self._project, site) if not self._is_current(app)}
         order = TopologicalSorter({name: app.needs for name, app in changed.items()}).static_order()
         return [changed[name] for name in order if name in changed]
 
     def _prerequisites(self, service: Service) -> Iterator[Service]:
+        """Yield the migrations and the missing services that a service depends on."""
         for needed in (self._services[name] for name in service.needs if name in self._services):
             is_run = needed.kind is Kind.MIGRATION and self._request.runs_migrations
             if is_run or self._is_missing(needed):
@@ -349,6 +370,7 @@ class Planner:
                 yield from filter(self._is_missing, self._prerequisites(needed))
 
     def _is_due(self, service: Service) -> bool:
+        """Return whether the request calls for a step for this service."""
         named = self._request.named
         if any(not named or {service.name, app.name} & set(named) for app in self._changed_apps(service)):
             return True
@@ -375,6 +397,7 @@ class Planner:
     # --- what the user is told -------------------------------------------------------------------------------------
 
     def _dangers_to_data(self, step: Step) -> Iterator[str]:
+        """Yield how a step would start without its data, or on data that is newer than its image."""
         service = step.service
         for host in self._placed[service.name]:
             if step.action.keeps_container:
@@ -387,44 +410,60 @@ class Planner:
                 yield f"it is gone, and another image has run on its data: run {rosterctl('deploy', service.name)}"
 
     def _refuse_obstacles(self, steps: Sequence[Step]) -> None:
+        """Raise Refused with all that stands in the way of these steps."""
+        obstacles = []
+        for step in steps:
+            obstacles += [f"{step.service.name}: {danger}" for danger in self._dangers_to_data(step)]
         created = _created_by(steps)
-        names = {each.name for each in created}
-        obstacles = [f"{step.service.name}: {danger}" for step in steps for danger in self._dangers_to_data(step)]
-        known = {*self._services, *self._request.inactive}
-        departing = [(host, each) for host in self._hosts for each in host.containers if each.service not in known]
         for service in created:
-            if not any(host.of(service.name) for host in self._hosts):
-                obstacles += (
-                    f"{service.name}: {each}"
-                    for each in checks.renaming_obstacles(self._definitions, service, departing)
-                )
-            obstacles += (f"{service.name}: {each}" for each in checks.label_errors(self._project.name, service))
-            obstacles += (f"{service.name}: {lost}" for lost in self._lost_variables(service))
-            for host in self._placed[service.name]:
-                obstacles += (
-                    f"{service.name}: {each}" for each in checks.obstacles(self._definitions, service, host, names)
-                )
+            obstacles += [f"{service.name}: {obstacle}" for obstacle in self._obstacles(service, created)]
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
 
+    def _obstacles(self, service: Service, created: Sequence[Service]) -> Iterator[str]:
+        """Yield what stands in the way of new containers for one service."""
+        is_new = not any(host.of(service.name) for host in self._hosts)
+        if is_new:
+            yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers())
+        yield from checks.label_errors(self._project.name, service)
+        yield from self._lost_variables(service)
+        started = {other.name for other in created}
+        for host in self._placed[service.name]:
+            yield from checks.obstacles(self._definitions, service, host, started)
+
+    def _departing_containers(self) -> list[tuple[HostState, Container]]:
+        """Return the containers of the services that have left the file."""
+        known = {*self._services, *self._request.inactive}
+        departing = []
+        for host in self._hosts:
+            departing += [(host, container) for container in host.containers if container.service not in known]
+        return departing
+
     def _lost_variables(self, service: Service) -> Iterator[str]:
-        """A rollback, and a deploy to this machine's own engine, only ask about them."""
+        """Yield the variables whose loss is refused.
+
+        A rollback, and a deploy to this machine's own engine, only ask about them.
+        """
         if not self._request.is_rollback and any(host.url for host in self._hosts):
             yield from checks.lost_variables(service, self._hosts, self._released.services.get(service.name))
 
     def _left_on_old_image(self, created: Sequence[Service]) -> set[str]:
         """Return the services of other profiles that run an image which this release replaces."""
-        replaced = {
-            container.image_id
-            for service in created
-            for host in self._hosts
-            for container in host.running(service.name)
-            if host.fingerprints.get(container.image_id) != service.image.fingerprint
-        }
-        running = (each for host in self._hosts for name in self._request.inactive for each in host.running(name))
-        return {each.service for each in running if each.image_id in replaced}
+        replaced_images = set()
+        for service in created:
+            for host in self._hosts:
+                for container in host.running(service.name):
+                    if host.fingerprints.get(container.image_id) != service.image.fingerprint:
+                        replaced_images.add(container.image_id)
+        left = set()
+        for name in self._request.inactive:
+            for host in self._hosts:
+                if any(container.image_id in replaced_images for container in host.running(name)):
+                    left.add(name)
+        return left
 
-    def _why_left(self, service: Service) -> str:
+    def _left_reason(self, service: Service) -> str:
+        """Return the plan's words for a service without a step."""
         if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
             return "left alone by a rollback"
         if self._is_current(service):
@@ -432,6 +471,7 @@ class Planner:
         return f"differs, and stays as it is: {rosterctl('deploy', service.name)} applies the change"
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
+        """Yield what the user should know, and need not agree to."""
         yield from drift(self._hosts, self._history)
         for name, guess in guesses.doubts(self._project):
             if not self._is_current(self._services[name]):
@@ -448,13 +488,14 @@ class Planner:
         )
 
     def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
+        """Yield what the user has to agree to."""
         layout = self._history.layout
         for service in created:
             released = self._released.services.get(service.name)
-            changes = list(checks.questions(self._project.name, service, self._hosts, released))
+            changes = list(questions.service_questions(self._project.name, service, self._hosts, released))
             for host in self._hosts:
                 if host in self._placed[service.name]:
-                    changes += checks.data_questions(self._definitions, service, host)
+                    changes += questions.data_questions(self._definitions, service, host)
                 elif host.running(service.name):
                     changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
             yield from (f"{service.name}: {each}" for each in changes)

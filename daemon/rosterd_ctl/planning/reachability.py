@@ -19,20 +19,21 @@ def obstacles(definitions: Definitions, service: Service, host: HostState, start
     for other in definitions.remote_needs(service, host):
         if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
             continue  # nothing listens there, so this is only an order of starts
-        if _remedy_of_ports(definitions, other, started):
+        if _port_remedy(definitions, other, started):
             yield _problem(definitions, service, host, other, started)
 
 
 def warnings(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
-    """Yield the other ones, since an app may have the name of its database in its source."""
+    """Yield the connections that would fail, although the file names none. An app may have them in its source."""
     for other in definitions.remote_peers(service, host):
-        if _may_dial(definitions.project, service, other) and (
+        if _may_connect(definitions.project, service, other) and (
             problem := _problem(definitions, service, host, other, started)
         ):
             yield problem
 
 
-def _may_dial(project: Project, service: Service, other: Service) -> bool:
+def _may_connect(project: Project, service: Service, other: Service) -> bool:
+    """Return whether a service is likely to connect to another one."""
     if service.name in units.sites_of(project, other) or (service.uses(other.name) and other.offered_ports):
         return True
     if service.kind is Kind.DATA:
@@ -47,8 +48,9 @@ def _may_dial(project: Project, service: Service, other: Service) -> bool:
 def _problem(
     definitions: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]
 ) -> str:
+    """Return why a service on this host cannot reach another one, with the remedies; empty if it can."""
     project, remedies = definitions.project, []
-    if remedy := _remedy_of_ports(definitions, other, started):
+    if remedy := _port_remedy(definitions, other, started):
         remedies.append(remedy)
     for end in (service, other):
         networks = [project.networks[key] for key in end.definition.get("networks", ())]
@@ -65,7 +67,8 @@ def _problem(
     return problem
 
 
-def _remedy_of_ports(definitions: Definitions, other: Service, started: Collection[str]) -> str:
+def _port_remedy(definitions: Definitions, other: Service, started: Collection[str]) -> str:
+    """Return what a service needs so that other hosts reach its port; empty if nothing."""
     there = definitions.placement.hosts[other.name][0]
     applied = [port for container in there.present(other.name) for port in container.ports]
     if not other.publishes_at(there.address):

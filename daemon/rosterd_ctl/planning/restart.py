@@ -29,7 +29,7 @@ def restart_request(
     refuse_partly_down(hosts, history)
     for name in named:
         _require_restartable(name, project, history)
-    usual = [service for service in project.services.values() if _is_usual(service, hosts, history)]
+    usual = [service for service in project.services.values() if _restarts_by_default(service, hosts, history)]
     chosen = list(named) or [service.name for service in usual]
     if not chosen:
         raise Refused(f"{project.name} has no site or worker to restart: name a service")
@@ -40,6 +40,7 @@ def restart_request(
 
 
 def _require_restartable(name: str, project: Project, history: History) -> None:
+    """Raise Refused for a service that the release lacks, or that runs only once."""
     if name not in project.services:
         known = ", ".join(project.services)
         raise Refused(f"release {history.live_releases[-1].number} has no service {name}: name one of {known}")
@@ -47,7 +48,7 @@ def _require_restartable(name: str, project: Project, history: History) -> None:
         raise Refused(f"{name} runs once, and a restart never repeats that: to run it again, {rosterctl('run', name)}")
 
 
-def _is_usual(service: Service, hosts: Sequence[HostState], history: History) -> bool:
+def _restarts_by_default(service: Service, hosts: Sequence[HostState], history: History) -> bool:
     """Return whether a service is restarted without being named. A worker that has ended well may be a job."""
     if service.kind is not Kind.WORKER:
         return service.kind is Kind.SITE
@@ -58,11 +59,15 @@ def _is_usual(service: Service, hosts: Sequence[HostState], history: History) ->
 
 
 def _follows(service: Service, other: str) -> bool:
+    """Return whether `depends_on` has a service restart with another one."""
     return bool(service.definition.get("depends_on", {}).get(other, {}).get("restart"))
 
 
 def _kept_placement(project: Project, hosts: Sequence[HostState], history: History) -> Placement:
-    """The order of a service's hosts stays too, since other hosts connect to the first."""
+    """Return the placement of the kept release.
+
+    The order of a service's hosts stays too, since other hosts connect to the first.
+    """
     reached = {host.name: host for host in hosts}
     names, placed = {}, {}
     for name, service in project.services.items():
@@ -78,7 +83,7 @@ def _kept_placement(project: Project, hosts: Sequence[HostState], history: Histo
 
 
 class RestartPlanner(Planner):
-    """It has the order and the checks of a deploy in which just the named services have changed."""
+    """Plans a restart with the order and the checks of a deploy in which just the named services have changed."""
 
     def plan(self) -> Plan:
         return replace(super().plan(), result=self._request.project, behind=[])
@@ -100,7 +105,7 @@ class RestartPlanner(Planner):
             raise Refused(f"the container of {service.name} is gone: run {rosterctl('deploy', service.name)}")
         return Action.RESTART if is_data else super()._action(service)
 
-    def _why_left(self, service: Service) -> str:
+    def _left_reason(self, service: Service) -> str:
         if service.kind is Kind.MIGRATION or self._history.is_job(service.name):
             return "never run by a restart"
         return "left alone, since it is not named"

@@ -22,11 +22,11 @@ def sources_of(mounts: Iterable[Mount]) -> list[str]:
 
 
 def planned_sources(definitions: Definitions, site: Service, host: HostState) -> list[str]:
-    return sources_of(
-        mount
-        for part in _on(definitions, unit_of(definitions.project, site), host)
-        for mount in definitions.mounts(part, host)
-    )
+    """Return the volumes and paths that a site's next snapshot on this host would copy."""
+    mounts = []
+    for part in _placed_on(definitions, unit_of(definitions.project, site), host):
+        mounts += definitions.mounts(part, host)
+    return sources_of(mounts)
 
 
 def has_mounted(container: Container, sources: Collection[str]) -> bool:
@@ -34,11 +34,13 @@ def has_mounted(container: Container, sources: Collection[str]) -> bool:
 
 
 def writers(project: str, containers: Iterable[Container], sources: Collection[str]) -> list[Container]:
+    """Return the running containers that may write to these sources, apart from the project's lock."""
     running = (container for container in containers if container.is_running and container.name != lock_name(project))
     return [container for container in running if _may_write(container.mounts.values(), sources)]
 
 
 def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
+    """Yield why a site cannot have the snapshot that it asks for."""
     if not service.takes_snapshot:
         return
     unit = unit_of(definitions.project, service)
@@ -64,7 +66,7 @@ def bypass(project: Project, site: Service) -> str:
 
 
 def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iterator[str]:
-    """Programs that no release sees may write these."""
+    """Yield the mounts that a snapshot cannot cover, since programs that no release sees may write them."""
     if service.definition.get("volumes_from"):
         yield "a snapshot does not cover `volumes_from`: name those volumes under `volumes`"
     for mount in (mount for mount in service.mounts if mount.holds_data):
@@ -81,8 +83,9 @@ def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iter
 
 
 def _other_writers(definitions: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
+    """Yield the services and containers outside the unit that may write its data."""
     known = {part.name for part in unit}
-    for other in _on(definitions, definitions.project.services.values(), host):
+    for other in _placed_on(definitions, definitions.project.services.values(), host):
         if other in unit or not _may_write(definitions.mounts(other, host), sources):
             continue
         known.add(other.name)
@@ -95,7 +98,7 @@ def _other_writers(definitions: Definitions, unit: list[Service], sources: list[
         yield f"{container.name} on {host.name} may write its data too: stop that container"
 
 
-def _on(definitions: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:
+def _placed_on(definitions: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:
     return [service for service in services if host in definitions.placement.hosts[service.name]]
 
 

@@ -28,7 +28,7 @@ class Build:
 
 
 class Builds:
-    """`rounds` run one after the other, so that a base is built before what is built on it."""
+    """The builds of a project. `rounds` run one after the other, so that a base is built before what is built on it."""
 
     def __init__(self, config: Document, platform: str) -> None:
         self.of_service = {build.service: build for build in _builds_in(config, platform)}
@@ -44,11 +44,12 @@ class Builds:
                 self._schedule(needed)
 
     def _first_like(self, build: Build) -> Build:
-        """Equal builds are made once."""
+        """Return the first build with the same options. Equal builds are made once."""
         others = self.of_service.values()
         return next(other for other in others if (other.options, other.platform) == (build.options, build.platform))
 
     def _schedule(self, build: Build) -> int:
+        """Put a build into the round after its bases, and return the number of that round."""
         if build.service not in self._round_of:
             self._round_of[build.service] = -1  # two targets of one Dockerfile may seem to need each other
             number = 1 + max(map(self._schedule, self._needed_by(build)), default=-1)
@@ -59,6 +60,7 @@ class Builds:
         return self._round_of[build.service]
 
     def _needed_by(self, build: Build) -> Iterator[Build]:
+        """Yield the builds whose images this one uses."""
         contexts = build.options.get("additional_contexts", {})
         named = images_in(_dockerfile_of(build.options), build.options.get("args", {})) - set(map(_short, contexts))
         for context in contexts.values():

@@ -66,6 +66,8 @@ class Targets:
 
 
 class Checkout:
+    """The project's folder on this machine."""
+
     def __init__(self, selection: Selection) -> None:
         self._selection = selection
         self._files = [each.absolute() for each in selection.files] or _default_file()
@@ -84,10 +86,10 @@ class Checkout:
         if not self.has_project:
             return Targets(self._selection.name, self._selection.hosts or (OWN_ENGINE,))
         try:
-            return self._targets_in(self._as_written())
+            return self._parse_targets(self._read_as_written())
         except Refused:
             with contextlib.suppress(Refused):
-                targets = self._targets_in(self._as_written("--no-interpolate"))
+                targets = self._parse_targets(self._read_as_written("--no-interpolate"))
                 if "$" not in repr(targets):
                     return targets
             raise
@@ -106,10 +108,10 @@ class Checkout:
         if not self.has_project:
             raise Refused("there is no Compose file here: go to the project's folder, or give -f")
         resolved, unresolved = in_parallel(self._config, (["--format=json"], ["--no-path-resolution"]))
-        written = _texts_in(compose.with_home_named(_output_of(unresolved)))
+        written = _parse_yaml(compose.with_home_named(_checked_output(unresolved)))
         config = self._resolved(resolved, written)
         self._unset = complaints.unset_in(resolved.stderr)
-        targets = self._targets_in(written)
+        targets = self._parse_targets(written)
         for name, service in list(config["services"].items()):
             service[EXTENSION] = written["services"][name].get(EXTENSION, {})  # Compose's JSON lacks it
             if 0 in (service.get("scale"), service.get("deploy", {}).get("replicas")):
@@ -122,11 +124,12 @@ class Checkout:
 
     def inactive_services(self) -> set[str]:
         """Return the services whose profile is not on."""
-        every = _output_of(self._config(["--services"], ["--profile=*"])).split()
-        return set(every) - set(_output_of(self._config(["--services"])).split())
+        every = _checked_output(self._config(["--services"], ["--profile=*"])).split()
+        return set(every) - set(_checked_output(self._config(["--services"])).split())
 
     def config_hashes(self) -> dict[str, str]:
-        return dict(line.split() for line in _output_of(self._config(["--hash=*"])).splitlines())
+        """Return the hash with which plain Compose labels each service's containers."""
+        return dict(line.split() for line in _checked_output(self._config(["--hash=*"])).splitlines())
 
     def variable(self, name: str) -> str:
         """Return the variable of a secret or a config."""
@@ -150,14 +153,16 @@ class Checkout:
         with self._compose(has_override=True) as (command, environ):
             command += ["build", *(build.service for build in due)]
             environ |= {**BUILD_VARIABLES, **self._silenced(), **variables}
-            override = _overriding(keys).encode()
+            override = _override_file(keys).encode()
             done = subprocess.run(command, input=override, env=environ, cwd=self.folder, stdout=sys.stderr, check=False)
         return done.returncode == 0
 
     def person(self) -> str:
+        """Return the name that the history gives to this user."""
         return self._git("config", "user.name") or f"{getpass.getuser()}@{socket.gethostname()}"
 
     def commit(self) -> str:
+        """Return the commit that is checked out; empty outside a repository."""
         return self._git("describe", "--always", "--dirty", "--exclude=*")
 
     def lacks(self, described: str) -> bool:
@@ -177,29 +182,32 @@ class Checkout:
         except Refused:
             return ""
 
-    def _as_written(self, *options: str) -> Document:
-        return _texts_in(compose.with_home_named(_output_of(self._config(["--no-path-resolution", *options]))))
+    def _read_as_written(self, *options: str) -> Document:
+        return _parse_yaml(compose.with_home_named(_checked_output(self._config(["--no-path-resolution", *options]))))
 
     def _resolved(self, printed: subprocess.CompletedProcess[str], written: Document) -> Document:
-        """Compose fails to print a `build.ssh` with a path as JSON, so that key then comes from its YAML."""
+        """Return Compose's resolved file.
+
+        Compose fails to print a `build.ssh` with a path as JSON, so that key then comes from its YAML.
+        """
         builds = {name: service.get("build", {}) for name, service in written.get("services", {}).items()}
         keys = {name: build["ssh"] for name, build in builds.items() if "ssh" in build}
         if printed.returncode == 0 or not keys:
-            return compose.project_in(_output_of(printed))
-        without_keys = _overriding(dict.fromkeys(keys, "build: {ssh: !reset null}"))
-        config = compose.project_in(_output_of(self._config(["--format=json"], override=without_keys)))
+            return compose.project_in(_checked_output(printed))
+        without_keys = _override_file(dict.fromkeys(keys, "build: {ssh: !reset null}"))
+        config = compose.project_in(_checked_output(self._config(["--format=json"], override=without_keys)))
         for name, ssh in keys.items():
             config["services"][name]["build"]["ssh"] = sorted(ssh)
         return config
 
     def _config(
-        self, options: Sequence[str], of_compose: Sequence[str] = (), override: str = ""
+        self, options: Sequence[str], global_options: Sequence[str] = (), override: str = ""
     ) -> subprocess.CompletedProcess[str]:
         with self._compose(has_override=bool(override)) as (command, environ):
             if "--no-path-resolution" in options:
                 # `${PWD}/data` and `${HOME}/data` differ between checkouts just as `./data` does.
                 environ |= {"PWD": ".", **compose.marked_home()}
-            return run([*command, *of_compose, "config", *options], environ, override, self.folder)
+            return run([*command, *global_options, "config", *options], environ, override, self.folder)
 
     @contextlib.contextmanager
     def _compose(self, *, has_override: bool) -> Iterator[tuple[list[str], dict[str, str]]]:
@@ -247,7 +255,7 @@ class Checkout:
         template = self._template() if self._unset else ""
         return {name: "" for name in self._unset if not complaints.is_surely_variable(name, template)}
 
-    def _targets_in(self, written: Document) -> Targets:
+    def _parse_targets(self, written: Document) -> Targets:
         keys = parse_project_keys(written)
         service_hosts: list[str] = []
         for name, service in written.get("services", {}).items():
@@ -266,15 +274,19 @@ class Checkout:
         return targets
 
     def _require_own_name(self) -> None:
-        """Another folder name, or a developer's variable, would start a second copy of the project."""
+        """Raise Refused unless the file or -p names the project.
+
+        Another folder name, or a developer's variable, would start a second copy of the project.
+        """
         if self._selection.name:
             return
         if self._is_set_unasked("COMPOSE_PROJECT_NAME"):
             raise Refused("COMPOSE_PROJECT_NAME may be meant for development: name the project on the hosts with -p")
-        if not any("name" in _texts_in(each.read_bytes()) for each in self._files):
+        if not any("name" in _parse_yaml(each.read_bytes()) for each in self._files):
             raise Refused("a project with hosts needs a fixed name: add `name:` to the Compose file, or give -p")
 
     def _unasked_files(self) -> Iterator[str]:
+        """Yield the files and profiles that Compose would add by itself."""
         if not self._selection.profiles and self._is_set_unasked("COMPOSE_PROFILES"):
             yield "COMPOSE_PROFILES may be meant for development: unset it, or name the profiles with --profile"
         if self._selection.files:
@@ -286,6 +298,7 @@ class Checkout:
                 yield f"{name} may be meant for development: give `-f {self._files[0].name}`, or name both files"
 
     def _is_set_unasked(self, variable: str) -> bool:
+        """Return whether the shell or a default `.env` sets a variable, rather than an option of this command."""
         default = self.folder / ".env"
         if os.environ.get(variable):
             return True
@@ -299,7 +312,7 @@ def _default_file() -> list[Path]:
     return [each for each in candidates if each.is_file()][:1]
 
 
-def _texts_in(content: str | bytes) -> Document:
+def _parse_yaml(content: str | bytes) -> Document:
     """Read YAML with every value as text, since Compose and PyYAML differ on what is a number."""
     try:
         parts = yaml.load_all(content, getattr(yaml, "CBaseLoader", yaml.BaseLoader))
@@ -308,12 +321,12 @@ def _texts_in(content: str | bytes) -> Document:
         raise Refused("cannot find `name:` in the Compose file: name the project with -p") from None
 
 
-def _overriding(services: Mapping[str, str]) -> str:
+def _override_file(services: Mapping[str, str]) -> str:
     """Return a Compose file with these keys for each service. It is YAML, since JSON has no `!reset`."""
     return "services:\n" + "".join(f'  "{name}": {{{keys}}}\n' for name, keys in services.items())
 
 
-def _output_of(done: subprocess.CompletedProcess[str]) -> str:
+def _checked_output(done: subprocess.CompletedProcess[str]) -> str:
     if done.returncode == 0:
         return done.stdout
     if re.search(r"unknown (flag|command)|not a docker command", done.stderr):

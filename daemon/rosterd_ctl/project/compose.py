@@ -74,7 +74,10 @@ def project_in(output: str) -> Document:
 
 
 def _omitted_create_host_path() -> bool:
-    """Compose 2 leaves out `false`, and Compose 5 `true`. Some builds do not know their version."""
+    """Return the value that this Compose leaves out when it prints a bind mount.
+
+    Compose 2 leaves out `false`, and Compose 5 `true`. Some builds do not know their version.
+    """
     probe = {"name": "probe", "services": {"probe": {"image": "probe", "volumes": ["/probe:/probe"]}}}
     done = run([*_COMMAND, "config"], _environ(os.environ), _text_of(probe))
     if done.returncode:
@@ -103,7 +106,7 @@ def _replaced(value: Any, old: str, new: str) -> Any:  # noqa: ANN401  any JSON 
 
 
 def _environ(environ: Mapping[str, str]) -> dict[str, str]:
-    """The user's variables for Compose have done their work. One such as COMPOSE_REMOVE_ORPHANS would now do harm."""
+    """Return the variables without the user's ones for Compose, of which COMPOSE_REMOVE_ORPHANS would do harm."""
     others = {name: value for name, value in environ.items() if not name.startswith("COMPOSE_")}
     others.pop("DOCKER_DEFAULT_PLATFORM", None)
     return others | {"COMPOSE_IGNORE_ORPHANS": "true"}

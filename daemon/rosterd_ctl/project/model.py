@@ -272,7 +272,10 @@ class Service:
 
     @property
     def renumbers_ports(self) -> bool:
-        """An app dials one port on all hosts. On another host, that one may then be another project's database."""
+        """True if it publishes no port under its own number.
+
+        An app dials one port on all hosts. On another host, that one may then be another project's database.
+        """
         return all(port.get("published") != str(port["target"]) for port in self.definition.get("ports", ()))
 
     @property
@@ -310,8 +313,8 @@ class Service:
 
     def to_container(self, project: str) -> Container:
         """Return what a registrar would see of it."""
-        of_compose = {"project": project, "service": self.name, "container-number": "1"}
-        labels = self.labels | {f"com.docker.compose.{key}": value for key, value in of_compose.items()}
+        compose_labels = {"project": project, "service": self.name, "container-number": "1"}
+        labels = self.labels | {f"com.docker.compose.{key}": value for key, value in compose_labels.items()}
         mode = self.definition.get("network_mode", "")
         return Container("0" * 64, f"{project}-{self.name}-1", labels, mark="0/0", network_mode=mode)
 

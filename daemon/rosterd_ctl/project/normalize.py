@@ -11,7 +11,7 @@ from rosterd_ctl.project.model import Document
 def normalized(definition: Document) -> Document:
     """Return a service's keys as every supported version reads them, whichever has printed them."""
     keys = deepcopy(definition)
-    _spell_limits(keys)
+    _normalize_limits(keys)
     for port in keys.get("ports", ()):
         port.setdefault("mode", "ingress")
         port.setdefault("protocol", "tcp")
@@ -24,7 +24,7 @@ def normalized(definition: Document) -> Document:
     return keys
 
 
-def _spell_limits(keys: Document) -> None:
+def _normalize_limits(keys: Document) -> None:
     for limit in keys.get("ulimits", {}).values():
         if isinstance(limit, dict):
             limit.setdefault("soft", 0)

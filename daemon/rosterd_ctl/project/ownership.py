@@ -32,6 +32,7 @@ class Ownership:
 
 
 def ownership_of(service: Service, mount: Mount) -> Ownership | None:
+    """Return the stored owner and modes of a mount; None if it keeps those of its archive."""
     stored = service.options.get("owners", {}).get(mount.target)
     return Ownership(**stored) if stored else None
 
@@ -47,24 +48,30 @@ def stays_readable(service: Service, mount: Mount) -> bool:
 def with_owners(
     project: Project, user_of: Callable[[str], User], has_been_open: Callable[[Service, Mount], bool]
 ) -> Project:
-    """`user_of` has to look into a service's image, so it is asked only where the answer matters."""
+    """Return the project with the owners of its files decided.
+
+    `user_of` has to look into a service's image, so it is asked only where the answer matters.
+    """
     services = {}
     for name, service in project.services.items():
         owners = {}
         for mount in service.mounts:
             if mount.storage is Storage.SEEDED:
-                owned = _of_writable(project, mount, user_of)
+                owned = _seeded_file_owner(project, mount, user_of)
             elif mount.access and CONTENT in mount.modes:
-                owned = _as_declared(mount, user_of(name), has_been_open=has_been_open(service, mount))
+                owned = _declared_owner(mount, user_of(name), has_been_open=has_been_open(service, mount))
             else:
-                owned = _of_private(project, service, mount, user_of)
+                owned = _private_file_owner(project, service, mount, user_of)
             if owned:
                 owners[mount.target] = asdict(owned)
         services[name] = service.with_options({"owners": owners}) if owners else service
     return replace(project, services=services)
 
 
-def _of_private(project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
+def _private_file_owner(
+    project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]
+) -> Ownership | None:
+    """Return the owner of files that are private in the checkout, if one user other than root reads them."""
     private = _private_files(mount)
     if not private:
         return None
@@ -73,8 +80,8 @@ def _of_private(project: Project, service: Service, mount: Mount, user_of: Calla
     return Ownership(uid, gid, private) if uid and has_one_reader else None
 
 
-def _of_writable(project: Project, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
-    """All services share one copy of it."""
+def _seeded_file_owner(project: Project, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
+    """Return the owner of a file that a service may write. All services share one copy of it."""
     readers, writers = set[User](), set[User]()
     for name, service in project.services.items():
         for use in (use for use in service.mounts if use.store == mount.store):
@@ -91,7 +98,8 @@ def _of_writable(project: Project, mount: Mount, user_of: Callable[[str], User])
     return Ownership(*min(writers), {CONTENT: mode})
 
 
-def _as_declared(mount: Mount, user: User, *, has_been_open: bool) -> Ownership:
+def _declared_owner(mount: Mount, user: User, *, has_been_open: bool) -> Ownership:
+    """Return the owner of a secret or a config with `uid`, `gid` or `mode`, so that the service can read it."""
     own_uid, own_gid = user
     uid, gid = mount.access.get("uid", own_uid), mount.access.get("gid", own_gid)
     mode = mount.access.get("mode", mount.modes[CONTENT] & 0o755 | _READ_BY_ALL)

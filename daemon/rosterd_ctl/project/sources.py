@@ -28,7 +28,9 @@ Entry = tuple[tarfile.TarInfo, bytes]
 
 
 class Sources:
-    """`mounts` are by service. `archives` has, by digest, a tar file with the one entry `content`. Raises Refused.
+    """The mounts of a checkout, and the files that travel.
+
+    `mounts` are by service. `archives` has, by digest, a tar file with the one entry `content`. Raises Refused.
 
     The `local_paths` stand for the same paths of the host, until `with_places` says otherwise. `devices` has the folder
     of each volume among them.
@@ -49,11 +51,14 @@ class Sources:
         self._writable = {path for mount, path in every if mount.storage is Storage.SHIPPED and mount.is_writable}
         self._data = {path for path in self._writable if not path.is_file()}
         self.archives: dict[str, bytes] = {}
-        self.devices = {name: self._of_checkout(*device) for name, device in devices.items()}
-        self.mounts = {name: [*starmap(self._of_checkout, own), *self._files(name)] for name, own in volumes.items()}
+        self.devices = {name: self._classify(*device) for name, device in devices.items()}
+        self.mounts = {name: [*starmap(self._classify, own), *self._files(name)] for name, own in volumes.items()}
 
     def with_places(self, places: Mapping[LocalPath, str]) -> Sources:
-        """A local path without a place counts as relative."""
+        """Return the sources with these local paths as absolute paths of the hosts.
+
+        A local path without a place counts as relative.
+        """
         return Sources(self.config, self._written, self._variable, places)
 
     def _volumes(self, service: str) -> Iterator[tuple[Mount, Path]]:
@@ -80,7 +85,10 @@ class Sources:
                 yield volume["name"], (mount, Path(device))
 
     def _located(self, service: str, mount: Mount, written: str) -> Mount:
-        """`mount` has the source as Compose has resolved it."""
+        """Return a bind mount as an absolute path of the host, or as relative.
+
+        `mount` has the source as Compose has resolved it.
+        """
         relative = _relative(written)
         if not relative:
             return replace(mount, storage=Storage.PATH)
@@ -98,16 +106,19 @@ class Sources:
         for section, folder in (("secrets", "/run/secrets"), ("configs", "/")):
             for use in self.config["services"][service].get(section, ()):
                 target = posixpath.join(folder, use.get("target", use["source"]))
-                yield self._of_section(service, section, use, target)
+                yield self._secret_or_config(service, section, use, target)
 
-    def _of_section(self, service: str, section: str, use: Document, target: str) -> Mount:
-        """Outside a Swarm, a secret or a config is a file that is mounted for reading."""
-        name, access = use["source"], _access_in(use)
+    def _secret_or_config(self, service: str, section: str, use: Document, target: str) -> Mount:
+        """Return the mount for one use of a secret or a config.
+
+        Outside a Swarm, a secret or a config is a file that is mounted for reading.
+        """
+        name, access = use["source"], _parse_access(use)
         defined = self.config[section][name]
         mount = Mount(Storage.SHIPPED, name, target, is_writable=False, is_secret=section == "secrets", access=access)
         if "file" in defined:
             mount = self._located(service, replace(mount, source=defined["file"]), self._written[section][name]["file"])
-            mount = self._of_checkout(mount, Path(defined["file"]))
+            mount = self._classify(mount, Path(defined["file"]))
             if mount.storage is Storage.PATH:
                 return replace(mount, is_secret=False, access={}, is_required=True)
             return mount
@@ -116,7 +127,8 @@ class Sources:
         content = self._variable(defined["environment"]) if "environment" in defined else defined.get("content", "")
         return self._packed(mount, [(tarfile.TarInfo(CONTENT), content.encode())])
 
-    def _of_checkout(self, mount: Mount, path: Path) -> Mount:
+    def _classify(self, mount: Mount, path: Path) -> Mount:
+        """Return a relative mount as data, or with its files packed."""
         if mount.storage is not Storage.SHIPPED:
             return mount
         if any(map(path.is_relative_to, self._data)):
@@ -159,7 +171,10 @@ class Sources:
             yield entry, path.read_bytes()
 
     def _packed(self, mount: Mount, entries: list[Entry]) -> Mount:
-        """Any user of the container may read them. On the host, they lie in a folder that only root can enter."""
+        """Pack the files of a mount, and return it with their digest.
+
+        Any user of the container may read them. On the host, they lie in a folder that only root can enter.
+        """
         modes = {entry.name: entry.mode for entry, _ in entries if entry.isfile()}
         hashed, archive = hashlib.sha256(f"{mount.storage} {mount.source}".encode()), io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
@@ -172,13 +187,16 @@ class Sources:
                 tar.addfile(entry, io.BytesIO(content))
         digest = hashed.hexdigest()[:24]
         self.archives[digest] = archive.getvalue()
-        is_of_proxy = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
-        upstreams = parse_upstreams(content for _, content in entries if is_of_proxy)
+        may_be_nginx_config = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
+        upstreams = parse_upstreams(content for _, content in entries if may_be_nginx_config)
         return replace(mount, digest=digest, modes=modes, upstreams=frozenset(upstreams))
 
 
-def _access_in(use: Document) -> dict[str, int]:
-    """Compose prints a mode as a number, or in newer versions as octal text."""
+def _parse_access(use: Document) -> dict[str, int]:
+    """Return the `uid`, `gid` and `mode` that a use of a secret or a config gives.
+
+    Compose prints a mode as a number, or in newer versions as octal text.
+    """
     access = {key: int(use[key]) for key in ("uid", "gid") if str(use.get(key)).isdecimal()}
     if "mode" in use:
         access["mode"] = (int(use["mode"], 8) if isinstance(use["mode"], str) else use["mode"]) & 0o777

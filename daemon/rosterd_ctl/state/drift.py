@@ -12,6 +12,7 @@ from rosterd_ctl.state.history import History
 
 
 def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
+    """Yield each difference, with its remedy. The services in `skipped` are left out."""
     if is_down(hosts, history):
         return
     for host in hosts:
@@ -24,16 +25,21 @@ def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str]
 
 
 def is_down(hosts: Sequence[HostState], history: History) -> bool:
+    """Return whether `down` has removed all containers from these hosts."""
     return _was_taken_down(hosts, history) and not any(host.containers for host in hosts)
 
 
 def refuse_partly_down(hosts: Sequence[HostState], history: History) -> None:
-    """A nightly restart or job must not bring back a part of what `down` was to remove."""
+    """Raise Refused after a `down`.
+
+    A nightly restart or job must not bring back a part of what `down` was to remove.
+    """
     if _was_taken_down(hosts, history):
         raise Refused(describe_partly_down())
 
 
 def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
+    """Return whether a `down` has begun since the last release that runs, or that is unfinished."""
     last = max(
         (release.number for release in history.releases if release.is_live or release.outcome.is_open), default=0
     )
@@ -47,8 +53,8 @@ def _differences(hosts: Sequence[HostState], history: History, skipped: Collecti
     elif history.current:
         for name, service in history.current.services.items():
             if service.kind is not Kind.MIGRATION and name not in skipped:
-                yield from _missing(name, hosts, history)
-                yield from _of_running(name, hosts, history)
+                yield from _missing_containers(name, hosts, history)
+                yield from _running_problems(name, hosts, history)
 
 
 def describe_partly_down() -> str:
@@ -63,6 +69,7 @@ def describe_retired(container: Container, host: str) -> str:
 
 
 def _misplaced_data(host: HostState) -> Iterator[str]:
+    """Yield the containers that use other data than the ledger has for their service."""
     for container in host.containers:
         for target, recorded in host.misplaced(container).items():
             yield (
@@ -72,7 +79,7 @@ def _misplaced_data(host: HostState) -> Iterator[str]:
             )
 
 
-def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+def _missing_containers(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
     expected, reached = set(history.hosts_of(service)), {host.name for host in hosts}
     if unseen := sorted(expected - reached):
@@ -87,7 +94,8 @@ def _missing(service: str, hosts: Sequence[HostState], history: History) -> Iter
         yield f"{service} is not running on {', '.join(lacking)}: {rosterctl('deploy')} starts it"
 
 
-def _of_running(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+def _running_problems(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
+    """Yield the containers of a service that run, but are unwell or of another release."""
     last_start = None if history.services[service].kind is Kind.DATA else history.last_start_of(service)
     for host in hosts:
         for container in host.running(service):

@@ -197,7 +197,7 @@ def text_of(history: History) -> str:
 
 
 def parse_history(content: bytes, where: str) -> History:
-    """Raises Refused."""
+    """Read `history.json`. Raises Refused."""
     stored = parsed(_FORMAT, VERSION, content, where)
     return History(stored.serial, stored.layout.read(), tuple(release.read() for release in stored.releases))
 

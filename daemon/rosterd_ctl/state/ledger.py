@@ -85,7 +85,7 @@ class Ledger:
 
     @property
     def last_release(self) -> int:
-        """A later one was made by 0.5.0, and may have moved data."""
+        """The last release that it knows. A later one was made by 0.5.0, and may have moved data."""
         return max(self.attempt.release, self.down_after or 0)
 
     def with_hosts(self, hosts: Sequence[HostState]) -> Ledger:
@@ -136,7 +136,7 @@ def merged(copies: Sequence[Ledger], history: History) -> Ledger:
 
 
 def _data_in(history: History) -> dict[str, dict[str, Data]]:
-    """A history names all data but the anonymous volumes."""
+    """Return where the history says that data lies. It names all but the anonymous volumes."""
     data: dict[str, dict[str, Data]] = {}
     for service in history.services.values():
         if service.kind is Kind.MIGRATION:
@@ -160,5 +160,5 @@ def text_of(ledger: Ledger) -> str:
 
 
 def parse_ledger(content: bytes, where: str) -> Ledger:
-    """Raises Refused."""
+    """Read `ledger.json`. Raises Refused."""
     return parsed(_FORMAT, VERSION, content, where)

@@ -26,7 +26,10 @@ _REMEDY: Final = "check out that release's commit, and deploy it"
 
 
 class Artifacts:
-    """`local` returns this machine's engine. `built` has its images by fingerprint, and `archives` files by digest."""
+    """The images and files of one project.
+
+    `local` returns this machine's engine. `built` has its images by fingerprint, and `archives` files by digest.
+    """
 
     def __init__(self, project: str, hosts: Sequence[Host], local: Callable[[], Engine]) -> None:
         self._project, self.hosts, self.local = project, hosts, local
@@ -42,9 +45,11 @@ class Artifacts:
         require_creatable(definitions, services, self.hosts)
 
     def user_of(self, service: Service) -> tuple[int, int]:
+        """Return the uid and gid with which a service runs."""
         return images.ids_of_user(*self._find_image(service.image), service.definition.get("user", ""))
 
     def send(self, definitions: Definitions, services: Sequence[Service]) -> None:
+        """Give the hosts all that new containers of these services need."""
         self.send_images(definitions, services)
         self.send_files(definitions, services)
 
@@ -91,6 +96,7 @@ class Artifacts:
                     yield host, mount
 
     def _find_image(self, image: Image) -> tuple[Engine, str]:
+        """Return an engine that has an image, and its name there. Raises Refused."""
         if image.fingerprint in self.built:
             return self.local(), self.built[image.fingerprint]
         tag = image.release_tag(self._project)
@@ -105,6 +111,7 @@ class Artifacts:
         raise Refused(f"neither a host nor this machine has the image {image} any more: {_REMEDY}")
 
     def _find_files(self, mount: Mount) -> bytes:
+        """Return the archive of a mount, from the checkout or from a host. Raises Refused."""
         digest, path = mount.digest, shipped_path(self._project, mount)
         if digest in self.archives:
             return self.archives[digest]

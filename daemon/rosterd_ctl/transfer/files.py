@@ -16,6 +16,7 @@ from rosterd_ctl.remote.running import ROOT
 
 
 def ship(host: Host, project: str, service: Service, mount: Mount, archive: bytes) -> None:
+    """Send one archive to a host."""
     owned, path = ownership_of(service, mount), owned_path(project, service, mount)
     if owned is None:
         host.ship(path, archive)
@@ -28,6 +29,7 @@ def ship(host: Host, project: str, service: Service, mount: Mount, archive: byte
 
 
 def _with_ownership(archive: bytes, name: str, owned: Ownership) -> bytes:
+    """Return an archive whose top entry has this name, and whose files have their owner and modes."""
     changed = io.BytesIO()
     with tarfile.open(fileobj=io.BytesIO(archive)) as source, tarfile.open(fileobj=changed, mode="w") as tar:
         for entry in source:
@@ -51,7 +53,10 @@ def _is_unwritten_and_closed(host: Host, path: str, owned: Ownership) -> bool:
 
 
 def _hand_over(host: Host, path: str, owned: Ownership) -> None:
-    """The old version has this very file mounted, so it is changed in place, and stays readable."""
+    """Give a seeded file its new owner.
+
+    The old version has this very file mounted, so it is changed in place, and stays readable.
+    """
     api = host.engine.api
     script = f"chown {owned.uid}:{owned.gid} /file && chmod {owned.modes[CONTENT] | 0o444:o} /file"
     config = api.create_host_config(binds=[f"{path}:/file"], network_mode="none", security_opt=["label=disable"])

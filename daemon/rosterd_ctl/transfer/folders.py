@@ -9,11 +9,11 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project.model import Service, Storage
 from rosterd_ctl.remote import images
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import project_folder
+from rosterd_ctl.remote.running import HostState, project_folder
 
 
 def prepare_folders(definitions: Definitions, services: Sequence[Service], hosts: Sequence[Host]) -> None:
-    """The hosts must have the images already."""
+    """Create the data folders of these services, with their owners. The hosts must have the images already."""
     for host in hosts:
         writers: dict[str, list[tuple[int, int]]] = defaultdict(list)
         for service in services:
@@ -31,20 +31,31 @@ def prepare_folders(definitions: Definitions, services: Sequence[Service], hosts
 
 
 def _new_devices(definitions: Definitions, service: Service, host: Host) -> list[str]:
-    """Docker does not create the folder behind a volume."""
-    states = [state for state in definitions.placement.hosts[service.name] if state.name == host.name]
-    return [device for state in states for mount in service.mounts if (device := definitions.new_device(mount, state))]
+    """Return the folders behind a service's new volumes, which Docker does not create."""
+    state = _state_if_placed(definitions, service, host)
+    if state is None:
+        return []
+    devices = [definitions.new_device(mount, state) for mount in service.mounts]
+    return [device for device in devices if device]
 
 
 def _written_folders(definitions: Definitions, service: Service, host: Host) -> list[str]:
-    """Leave out a folder that plain Compose has made, and one that is lost."""
-    own = f"{project_folder(definitions.project.name)}/{Storage.DATA}/"
-    paths: list[str] = []
+    """Return the project's own folders that a service writes: none that plain Compose has made, or that is lost."""
+    state = _state_if_placed(definitions, service, host)
+    if state is None:
+        return []
+    data_folder = f"{project_folder(definitions.project.name)}/{Storage.DATA}/"
+    paths = []
+    for mount in definitions.mounts(service, state):
+        is_own = mount.source.startswith(data_folder) and mount.source not in state.missing
+        if mount.holds_data and is_own:
+            paths.append(mount.source)
+    devices = [definitions.new_device(mount, state) for mount in service.mounts if mount.holds_data]
+    return paths + [device for device in devices if device]
+
+
+def _state_if_placed(definitions: Definitions, service: Service, host: Host) -> HostState | None:
     for state in definitions.placement.hosts[service.name]:
         if state.name == host.name:
-            written = (mount.source for mount in definitions.mounts(service, state) if mount.holds_data)
-            paths += (path for path in written if path.startswith(own) and path not in state.missing)
-            paths += filter(
-                None, (definitions.new_device(mount, state) for mount in service.mounts if mount.holds_data)
-            )
-    return paths
+            return state
+    return None

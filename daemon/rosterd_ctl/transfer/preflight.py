@@ -15,17 +15,15 @@ from rosterd_ctl.remote.running import HostState
 
 
 def require_creatable(definitions: Definitions, services: Sequence[Service], hosts: Sequence[Host]) -> None:
-    """Raises Refused."""
+    """Raise Refused if a host lacks a path of these services, or if Compose rejects its file."""
     states = {state.name: state for service in services for state in definitions.placement.hosts[service.name]}
 
     def problems_on(host: Host) -> list[str]:
         state = states[host.name]
         required = dict(_required_paths(definitions, services, state))
         problems = [required[path] for path in sorted(host.missing_among(required))]
-        if validation_error := host.engine.validation_error(definitions.document(state, release=0)):
-            problems.append(
-                f"Compose refuses the services of {host.name}: change the key that it names: {validation_error}"
-            )
+        if error := host.engine.validation_error(definitions.document(state, release=0)):
+            problems.append(f"Compose refuses the services of {host.name}: change the key that it names: {error}")
         return problems
 
     found = in_parallel(problems_on, [host for host in hosts if host.name in states])

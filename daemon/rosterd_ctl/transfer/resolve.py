@@ -22,7 +22,7 @@ from rosterd_ctl.transfer.artifacts import Artifacts
 def resolve_project(
     artifacts: Artifacts, seen: Survey, images: Mapping[str, Image], sources: Sources, checkout: Path
 ) -> Project:
-    """The supplies get the project's files. Raises Refused."""
+    """Return the project to release, and give `artifacts` its files. Raises Refused."""
 
     def is_on_hosts(path: str) -> bool:
         if not path.startswith("/"):  # Compose resolves a device only if the file names the driver
