@@ -1,7 +1,7 @@
 """Makes a release run. Every deploy, undo, rollback and recovery ends here.
 
-It trusts no earlier step. It compares the goal with what the hosts have, starts or creates what is missing, removes
-the losing version, and takes the outcome from a last look.
+It trusts no earlier operation. It compares the desired state with what the hosts have, starts or creates what is
+missing, removes what is obsolete, and takes the outcome from a verification.
 """
 
 from __future__ import annotations
@@ -9,12 +9,13 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
 from rosterd_ctl.apply.migration import running_migrations
+from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -30,53 +31,51 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, HostState
-from rosterd_ctl.state.history import Outcome
+from rosterd_ctl.state.history import Outcome, Release
 from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import read_host_state, refreshed
 from rosterd_ctl.transfer.artifacts import Artifacts
+from rosterd_ctl.waiting import wait_until
 
 POLL_S: Final = 1.0
 GRACE_S: Final = 1.5 * STEADY_S
 """A container that has crashed once, as when its database restarts, has this long to prove steady."""
 
 
-@dataclass(frozen=True, slots=True)
-class Result:
-    """`problems` say what is not in order, each with the command that helps."""
-
-    outcome: Outcome
-    has_passed: bool = False
-    problems: Sequence[str] = ()
-    observed: Observation | None = None
-
-
 class Convergence:
+    """Brings the hosts to the desired state of the unfinished release, and records its outcome."""
+
     def __init__(self, context: ApplyContext, records: Records, artifacts: Artifacts) -> None:
-        self._context, self._records, self._artifacts = context, records, artifacts
+        self._context = context
+        self._records = records
+        self._artifacts = artifacts
         self._release = records.release
         self._has_passed = self._release.outcome is Outcome.FINISHING
         self._locks = {lock.host.name: lock for lock in records.locks}
+        """Those of the hosts that are still in reach."""
+        self._desired: list[DesiredService] = []
         self._unknown: list[str] = []
         """Why the outcome cannot be known. The release then stays unfinished."""
         self._errors: dict[str, str] = {}
         """Why a service could not be put right."""
 
     def converge(self, unknown: Sequence[str] = (), failures: Sequence[str] = ()) -> Result:
-        """`failures` are those that no last look finds, such as a broken page."""
+        """Return how the release has ended. `failures` are those that no verification finds, such as a broken page."""
         self._unknown += unknown
+        attempt = self._records.ledger.attempt
         try:
             states = self._survey()
-            goal = desired_state(self._records.history, self._records.ledger.attempt, states)
-            for desired in goal:
-                if any(map(desired.missing_count, states)):
-                    with self._for(desired):
-                        self._bring_up(desired, goal, states)
+            self._desired = desired_state(self._records.history, attempt, states)
+            for desired in self._desired:
+                if any(desired.missing_count(state) for state in states):
+                    with self._isolating_failure(desired):
+                        self._bring_up(desired, states)
                     states = self._survey()
-            observed = self._await_goal(goal, states)
-            if not self._unknown:  # the guard of a host that is lost may have started the old version again
-                self._retire(goal, observed)
-                return self._conclude(goal, observed, failures)
+            observed = self._await_desired_state(states)
+            if not self._unknown:  # the lock of a host that is lost may have started the old version again
+                self._retire_unreached(observed)
+                return self._conclude(observed, failures or attempt.failures)
         except FAILURES as error:
             self._unknown.append(describe_error(error))
         return Result(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
@@ -86,7 +85,7 @@ class Convergence:
         return [lock.host for lock in self._locks.values()]
 
     def _survey(self, earlier: Sequence[HostState] = ()) -> list[HostState]:
-        """Go on without a host that is out of reach, or whose lock is lost.
+        """Read the hosts, and go on without one that is out of reach or whose lock is lost.
 
         Of an `earlier` state, only the containers are read again.
         """
@@ -109,8 +108,8 @@ class Convergence:
         return states
 
     @contextlib.contextmanager
-    def _for(self, desired: DesiredService) -> Iterator[None]:
-        """One service that cannot be put right must not hold up the others."""
+    def _isolating_failure(self, desired: DesiredService) -> Iterator[None]:
+        """Note a failure of the block and go on, so that one service does not hold up the others."""
         try:
             yield
         except FAILURES as error:
@@ -119,17 +118,20 @@ class Convergence:
 
     # --- what is missing -------------------------------------------------------------------------------------------
 
-    def _bring_up(self, desired: DesiredService, goal: Sequence[DesiredService], states: Sequence[HostState]) -> None:
+    def _bring_up(self, desired: DesiredService, states: Sequence[HostState]) -> None:
+        """Start a service's stopped containers, and create those that are gone."""
         stopped: list[tuple[Host, Container]] = []
+        obsolete: list[tuple[HostState, Container]] = []
         for state in states:
             containers = desired.startable_on(state)
             for container in containers:
                 checks.require_data(container.mounts.values(), state)
             if count := desired.missing_count(state) - len(containers):
-                containers += self._create(desired, self._definitions(desired, goal, states), state, count)
-            stopped += ((self._locks[state.name].host, container) for container in containers)
+                containers += self._create(desired, self._definitions(desired, states), state, count)
+            stopped += [(self._locks[state.name].host, container) for container in containers]
+            obsolete += [(state, container) for container in desired.obsolete_on(state)]
         if desired.is_exclusive:
-            self._remove([(state, loser) for state in states for loser in desired.obsolete_on(state)])
+            self._remove(obsolete)
         policies = {replica.id: replica.restart_policy for replica in desired.before}
         for host, container in stopped:
             print_message(f"{desired.name}: starting {container.name} of {container.origin} on {host.name}")
@@ -137,9 +139,8 @@ class Convergence:
                 host.engine.api.update_container(container.id, restart_policy=policy)  # type: ignore[arg-type]
             host.engine.api.start(container.id)
 
-    def _definitions(
-        self, desired: DesiredService, goal: Sequence[DesiredService], states: Sequence[HostState]
-    ) -> Definitions:
+    def _definitions(self, desired: DesiredService, states: Sequence[HostState]) -> Definitions:
+        """Return the definitions from which a service can be created. Raises CtlError if there are none."""
         history = self._records.history
         if desired.kind is Kind.DATA:
             raise CtlError(
@@ -150,7 +151,7 @@ class Convergence:
             raise CtlError(
                 f"its container is gone, and no release has it: run {rosterctl('deploy')} on the earlier source"
             )
-        hosts = {service.name: service.replicas or history.hosts_of(service.name) for service in goal}
+        hosts = {service.name: service.replicas or history.hosts_of(service.name) for service in self._desired}
         return Definitions(project, placement_on(project, hosts, states, history.layout))
 
     def _create(
@@ -164,131 +165,187 @@ class Convergence:
         self._records.add_replicas(Replica.of(host.name, container) for container in created)
         return created
 
-    # --- what has lost ---------------------------------------------------------------------------------------------
+    # --- what is obsolete ------------------------------------------------------------------------------------------
 
-    def _await_goal(self, goal: Sequence[DesiredService], states: Sequence[HostState]) -> Observation:
-        """Remove the losing containers as soon as they can go. Return once all is well, or waiting is of no use."""
-        began_at, told, probes = time.monotonic(), set[str](), Probes()
-        while True:
-            self._probe_sites(goal, states, probes)
-            observed = Observation(states, serving(self._hosts, self._context.project, self._context.judging.skipped))
-            if self._remove_leftovers([desired for desired in goal if desired.name not in self._errors], observed):
-                observed = replace(observed, hosts=self._survey(states))
-            curable = [
-                desired for desired in goal if desired.name not in self._errors and not self._is_excused(desired)
-            ]
-            waited_s = time.monotonic() - began_at
-            awaited = {
-                fault.service for fault in observed.faults(curable) if waited_s < self._patience_s(fault, states)
-            }
-            if not awaited:
-                return observed
-            if awaited - told:
-                print_message(f"waiting for {', '.join(sorted(awaited - told))} to come up")
-                told |= awaited
-            time.sleep(POLL_S)
-            states = self._survey(observed.hosts)
+    def _await_desired_state(self, states: Sequence[HostState]) -> Observation:
+        """Remove the obsolete containers as soon as they can go. Return once all is well, or waiting is of no use."""
+        began_at = time.monotonic()
+        probes = Probes()
+        announced: set[str] = set()
+        observed: Observation | None = None
 
-    def _probe_sites(self, goal: Sequence[DesiredService], states: Sequence[HostState], probes: Probes) -> None:
-        """A site that was started here is down until its HEALTHCHECK has passed."""
-        for site in (desired for desired in goal if desired.kind is Kind.SITE):
+        def has_settled() -> bool:
+            nonlocal observed
+            current = self._survey(observed.hosts) if observed else states
+            observed = self._observe_and_clear(current, probes)
+            awaited = self._worth_awaiting(observed, waited_s=time.monotonic() - began_at)
+            if news := awaited - announced:
+                print_message(f"waiting for {', '.join(sorted(news))} to come up")
+                announced.update(news)
+            return not awaited
+
+        wait_until(has_settled, limit_s=None, poll_s=POLL_S)
+        assert observed is not None  # noqa: S101  the condition is called at least once
+        return observed
+
+    def _observe_and_clear(self, states: Sequence[HostState], probes: Probes) -> Observation:
+        """Ask the balancers, remove the obsolete containers that none needs, and return what is left."""
+        self._probe_sites(states, probes)
+        observed = Observation(states, serving(self._hosts, self._context.project, self._context.judging.skipped))
+        has_leftovers = False
+        for desired in self._desired:
+            if desired.name in self._errors:
+                continue
+            if leftovers := list(observed.leftovers(desired)):
+                has_leftovers = True
+                with self._isolating_failure(desired):
+                    self._remove(leftovers)
+        if has_leftovers:
+            return replace(observed, hosts=self._survey(states))
+        return observed
+
+    def _probe_sites(self, states: Sequence[HostState], probes: Probes) -> None:
+        """Run the HEALTHCHECK of the sites that are starting, since they get no request until it has passed."""
+        sites = [desired for desired in self._desired if desired.kind is Kind.SITE]
+        for site in sites:
             for state in states:
                 with ignore_failure("the next survey finds a host that is lost"):
                     for container in site.running_on(state):
                         probes.checked(self._locks[state.name].host.engine, container)
 
-    def _patience_s(self, fault: Fault, states: Sequence[HostState]) -> float:
+    def _worth_awaiting(self, observed: Observation, waited_s: float) -> set[str]:
+        """Return the services with a fault that may still pass."""
+        curable = [desired for desired in self._judged if desired.name not in self._errors]
+        return {fault.service for fault in observed.faults(curable) if waited_s < self._patience_s(fault, observed)}
+
+    def _patience_s(self, fault: Fault, observed: Observation) -> float:
         if not fault.is_starting:
             return GRACE_S
-        containers = (container for state in states for container in state.running(fault.service))
+        containers = []
+        for state in observed.hosts:
+            containers += state.running(fault.service)
         return self._context.start_limit_s(containers) + STEADY_S
 
+    @property
+    def _judged(self) -> list[DesiredService]:
+        """The services whose faults count against the release."""
+        return [desired for desired in self._desired if not self._is_excused(desired)]
+
     def _is_excused(self, desired: DesiredService) -> bool:
+        """Return whether a service was down before the release, and keeps its version."""
         return desired.version is not Version.NEW and desired.name in self._records.ledger.attempt.excused
 
-    def _remove_leftovers(self, goal: Sequence[DesiredService], observed: Observation) -> bool:
-        """Return whether there were any."""
-        has_any = False
-        for desired in goal:
-            if leftovers := list(observed.leftovers(desired)):
-                has_any = True
-                with self._for(desired):
-                    self._remove(leftovers)
-        return has_any
-
     def _remove(self, containers: Sequence[tuple[HostState, Container]]) -> None:
-        in_parallel(lambda found: self._locks[found[0].name].host.remove(found[1].id), containers)
+        def remove(placed: tuple[HostState, Container]) -> None:
+            state, container = placed
+            self._locks[state.name].host.remove(container.id)
 
-    def _retire(self, goal: Sequence[DesiredService], observed: Observation) -> None:
-        """Have the balancers refuse the losing containers of the hosts that are out of reach."""
-        records, by_name = self._records, {desired.name: desired for desired in goal}
+        in_parallel(remove, containers)
+
+    def _retire_unreached(self, observed: Observation) -> None:
+        """Have the balancers refuse the obsolete containers of the hosts that are out of reach."""
+        records = self._records
+        by_name = {desired.name: desired for desired in self._desired}
         ledger = records.ledger.with_hosts(observed.hosts)
-        absent = (
-            replica for replica in ledger.replicas if replica.host not in self._locks and replica.service in by_name
-        )
-        records.ledger = ledger.with_retired(replica for replica in absent if by_name[replica.service].retires(replica))
-        if ids := [replica.id for replica in records.ledger.retired]:
-            records.save()
-            if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
-                print_message(
-                    "warning: a host that returns may serve a replaced version, "
-                    f"until {rosterctl('setup')} and a release"
-                )
+        obsolete = []
+        for replica in ledger.replicas:
+            desired = by_name.get(replica.service)
+            if replica.host not in self._locks and desired and desired.retires(replica):
+                obsolete.append(replica)
+        records.ledger = ledger.with_retired(obsolete)
+        ids = [replica.id for replica in records.ledger.retired]
+        if not ids:
+            return
+        records.save()
+        # One host is enough, since the balancers read the lists of all.
+        if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
+            print_message(
+                f"warning: a host that returns may serve a replaced version, until {rosterctl('setup')} and a release"
+            )
 
     # --- the outcome -----------------------------------------------------------------------------------------------
 
-    def _conclude(self, goal: Sequence[DesiredService], observed: Observation, failures: Sequence[str]) -> Result:
-        release, history = self._release, self._records.history
-        given_up = [desired.name for desired in goal if desired.is_given_up]
-        judged = [desired for desired in goal if not self._is_excused(desired)]
-        faults = {name: Fault(name, "has not got this release", rosterctl("logs", name)) for name in given_up}
-        faults.update((fault.service, fault) for fault in observed.faults(judged))
-        problems = [*failures, *map(self._described, faults.values())]
-        outcome = Outcome.KEPT if self._has_passed else Outcome.UNDONE
+    def _conclude(self, observed: Observation, failures: Sequence[str]) -> Result:
+        """Verify the release, tidy up, and record the outcome."""
+        problems = [*failures, *map(self._described, self._faults(observed))]
         if problems:
             outcome = Outcome.PARTIAL
-        problems += (f"as before, {fault}" for fault in observed.faults(list(filter(self._is_excused, goal))))
-        migrations = [desired.name for desired in goal if desired.kind is Kind.MIGRATION]
+        elif self._has_passed:
+            outcome = Outcome.KEPT
+        else:
+            outcome = Outcome.UNDONE
+        excused = [desired for desired in self._desired if self._is_excused(desired)]
+        problems += [f"as before, {fault}" for fault in observed.faults(excused)]
+        migrations = [desired.name for desired in self._desired if desired.kind is Kind.MIGRATION]
         problems += map(str, running_migrations(self._hosts, self._context.project, migrations))
-        containers = [container for state in observed.hosts for container in state.containers]
-        ended = replace(
-            release.with_completed(containers),
-            outcome=outcome,
-            project=release.project if self._has_passed else None,
-            replaced=tuple(name for name in release.replaced if name not in given_up),
-        )
-        try:
-            in_parallel(self._give_names, observed.hosts)
-            self._artifacts.prune(history.with_last(ended), list(self._locks.values()))
-        except FAILURES as error:
-            print_message(f"warning: {describe_error(error)}")
-        if self._has_passed:
-            ledger = self._records.ledger
-            self._records.ledger = replace(ledger, attempt=replace(ledger.attempt, failures=tuple(failures)))
-        self._records.amend(ended)  # at last, so that a run which dies has not ended its release
+
+        ended = self._ended_release(outcome, observed)
+        self._tidy_up(ended, observed)
+        self._records.amend(ended)  # at last, so that a command which dies has not ended its release
         return Result(outcome, self._has_passed, problems, observed)
+
+    def _faults(self, observed: Observation) -> list[Fault]:
+        """Return the faults that make the release partial, one for each service."""
+        faults = {}
+        for desired in self._desired:
+            if desired.is_given_up:
+                faults[desired.name] = Fault(desired.name, "has not got this release", rosterctl("logs", desired.name))
+        for fault in observed.faults(self._judged):
+            faults[fault.service] = fault
+        return list(faults.values())
 
     def _described(self, fault: Fault) -> str:
         if fault.service in self._errors:
             return f"{fault.service} {fault.text}: {self._errors[fault.service]}"
         return str(fault)
 
+    def _ended_release(self, outcome: Outcome, observed: Observation) -> Release:
+        release = self._release
+        given_up = {desired.name for desired in self._desired if desired.is_given_up}
+        containers: list[Container] = []
+        for state in observed.hosts:
+            containers += state.containers
+        return replace(
+            release.with_completed(containers),
+            outcome=outcome,
+            project=release.project if self._has_passed else None,
+            replaced=tuple(name for name in release.replaced if name not in given_up),
+        )
+
+    def _tidy_up(self, ended: Release, observed: Observation) -> None:
+        """Give containers and images their names, and delete what no rollback needs. A failure is only a warning."""
+        try:
+            in_parallel(self._give_names, observed.hosts)
+            self._artifacts.prune(self._records.history.with_last(ended), list(self._locks.values()))
+        except FAILURES as error:
+            print_message(f"warning: {describe_error(error)}")
+
     def _give_names(self, state: HostState) -> None:
         """Give containers their `container_name`, and built images the name that plain Compose would look for."""
         engine = self._locks[state.name].host.engine
-        for container in (container for container in state.containers if container.release):
-            project = self._records.history.project_with(container.service, container.release)
-            name = project and project.services[container.service].definition.get("container_name")
+        for container in state.containers:
+            name = self._container_name(container)
             if name and not engine.container(name):
                 engine.api.rename(container.id, name)
-        for service in self._release.services.values() if self._has_passed else ():
+        if not self._has_passed:
+            return
+        for service in self._release.services.values():
             tag = service.image.release_tag(self._context.project)
             if service.kind is not Kind.DATA and service.image.is_built and engine.image(tag):
                 engine.tag(tag, service.image.name)
 
+    def _container_name(self, container: Container) -> str | None:
+        """Return the `container_name` of the definition from which a release has created a container."""
+        if not container.release:
+            return None
+        project = self._records.history.project_with(container.service, container.release)
+        if project is None:
+            return None
+        return project.services[container.service].definition.get("container_name")
+
 
 def _has_retired(host: Host, ids: Sequence[str]) -> bool:
-    """One host is enough, since the balancers read the lists of all."""
+    """Have a host store the retired containers, and return whether it has."""
     try:
         return retire(host, ids)
     except FAILURES as error:

@@ -1,6 +1,7 @@
-"""Which containers should run at the end of a release: its own if it has passed, and otherwise the earlier ones. Pure.
+"""The desired state at the end of a release: its own containers if it has passed, and otherwise the earlier ones. Pure.
 
-The goal follows from the history and the ledger, and not from the steps that were taken. So a later run has the same.
+It follows from the history and the ledger, and not from the operations that were applied. So a later command that
+recovers the release has the same desired state.
 """
 
 from __future__ import annotations
@@ -21,9 +22,13 @@ class Version(Enum):
     """Which containers of a service are the right ones."""
 
     NEW = auto()
+    """Those of the release."""
     OLD = auto()
+    """All others."""
     ANY = auto()
+    """The release does not touch the service."""
     NONE = auto()
+    """The release drops the service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +41,14 @@ class DesiredService:
     version: Version
     replicas: Mapping[str, int]
     before: Sequence[Replica] = ()
+    """The containers that ran when the release began."""
     is_exclusive: bool = True
     """Two versions must not run side by side."""
     is_given_up: bool = False
     """The release has passed without it."""
 
     def accepts(self, release: int | None) -> bool:
+        """Return whether the containers of a release are the right ones. None stands for plain Compose."""
         match self.version:
             case Version.NEW:
                 return release == self.number
@@ -51,7 +58,7 @@ class DesiredService:
                 return self.version is Version.ANY
 
     def retires(self, replica: Replica) -> bool:
-        """Return whether a container that is out of reach has lost. New data is never taken back."""
+        """Return whether a container that is out of reach is obsolete. New data is never taken back."""
         if self.kind in (Kind.DATA, Kind.MIGRATION) and self.version is Version.OLD:
             return False
         return not self.accepts(replica.release)
@@ -73,16 +80,19 @@ class DesiredService:
         """Return whether it is a job that has ended by itself. Starting it would do its work twice."""
         if self.kind is Kind.SITE or not container.has_completed:
             return False
-        is_lasting = container.restart_policy.get("Name") in ("always", "unless-stopped")
-        return not self.before or (self.version is Version.ANY and not is_lasting)
+        was_idle_before = not self.before
+        is_meant_to_last = container.restart_policy.get("Name") in ("always", "unless-stopped")
+        is_untouched_job = self.version is Version.ANY and not is_meant_to_last
+        return was_idle_before or is_untouched_job
 
     def startable_on(self, host: HostState) -> list[Container]:
         """Return the stopped containers to start. One that was stopped before the release may be of any age."""
         ids = {replica.id for replica in self.before}
         spares = []
         for container in self.matching_on(host):
-            is_known = container.short_id in ids or (container.release and container.release == self.origin)
-            if is_known and not container.is_running:
+            ran_before = container.short_id in ids
+            is_of_right_release = container.release is not None and container.release == self.origin
+            if (ran_before or is_of_right_release) and not container.is_running:
                 spares.append(container)
         return spares[: self.missing_count(host)]
 
@@ -100,35 +110,37 @@ def desired_state(history: History, attempt: Attempt, hosts: Sequence[HostState]
     has_passed = release.outcome is Outcome.FINISHING
     services = {**history.services, **release.services}
     project = Project("", services)
-    goal = _with_whole_units(
-        project, [_desired_service(service, release, attempt, hosts) for service in services.values()]
-    )
+    desired_services = [_desired_service(service, release, attempt, hosts) for service in services.values()]
+    desired_services = _with_whole_units(project, desired_services)
     # A service that was given up may still need those that the release drops.
-    if has_passed and not any(desired.is_given_up for desired in goal):
-        goal = [desired for desired in goal if desired.name not in release.removed]
-        goal += (DesiredService(name, Kind.WORKER, release.number, Version.NONE, {}) for name in release.removed)
-    return sorted(goal, key=lambda desired: _turn_of(project, desired))
+    is_whole = has_passed and not any(desired.is_given_up for desired in desired_services)
+    if is_whole:
+        desired_services = [desired for desired in desired_services if desired.name not in release.removed]
+        for name in release.removed:
+            desired_services.append(DesiredService(name, Kind.WORKER, release.number, Version.NONE, replicas={}))
+    return sorted(desired_services, key=lambda desired: _start_order(project, desired))
 
 
-def _with_whole_units(project: Project, goal: Sequence[DesiredService]) -> list[DesiredService]:
-    """An app is given up together with its sites."""
-    given_up = {desired.name for desired in goal if desired.is_given_up}
+def _with_whole_units(project: Project, services: Sequence[DesiredService]) -> list[DesiredService]:
+    """Return the services with each app given up whose sites are all given up."""
+    given_up = {desired.name for desired in services if desired.is_given_up}
     whole = []
-    for desired in goal:
+    for desired in services:
         sites = sites_of(project, project.services[desired.name])
-        if desired.version is Version.NEW and sites and given_up.issuperset(sites):
-            as_before = Counter(replica.host for replica in desired.before)
-            whole.append(replace(desired, version=Version.OLD, replicas=as_before, is_given_up=True))
+        has_lost_its_sites = bool(sites) and given_up.issuperset(sites)
+        if desired.version is Version.NEW and has_lost_its_sites:
+            whole.append(replace(desired, version=Version.OLD, replicas=_by_host(desired.before), is_given_up=True))
         else:
             whole.append(desired)
     return whole
 
 
-def _turn_of(project: Project, desired: DesiredService) -> tuple[bool, int]:
-    """A proxy may refuse to start before its upstream."""
+def _start_order(project: Project, desired: DesiredService) -> tuple[bool, int]:
+    """Return a key that sorts by kind, with upstreams early: a proxy may refuse to start before its upstream."""
     service = project.services.get(desired.name)
-    is_needed = desired.kind in (Kind.DATA, Kind.MIGRATION) or (service and proxies_of(project, service))
-    return not is_needed, list(Kind).index(desired.kind)
+    is_upstream = service is not None and bool(proxies_of(project, service))
+    is_needed_by_others = desired.kind in (Kind.DATA, Kind.MIGRATION) or is_upstream
+    return not is_needed_by_others, list(Kind).index(desired.kind)
 
 
 def _desired_service(
@@ -136,42 +148,63 @@ def _desired_service(
 ) -> DesiredService:
     name = service.name
     before = [replica for replica in attempt.before if replica.service == name]
-    is_exclusive = service.kind is not Kind.SITE or bool(service.stop_first_reason)
-    as_before = Counter(replica.host for replica in before)
-    planned = attempt.replicas.get(name, {})
-    if service.kind is Kind.MIGRATION:
-        as_before.clear()
-    if service.kind is Kind.MIGRATION or name in release.completed:
-        planned = {}
-    untouched = DesiredService(name, service.kind, release.number, Version.ANY, as_before, before, is_exclusive)
+    is_migration = service.kind is Kind.MIGRATION
+    untouched = DesiredService(
+        name=name,
+        kind=service.kind,
+        number=release.number,
+        version=Version.ANY,
+        replicas={} if is_migration else _by_host(before),
+        before=before,
+        is_exclusive=service.kind is not Kind.SITE or bool(service.stop_first_reason),
+    )
+    if name not in release.hosts:
+        return untouched
+
+    runs_once = is_migration or name in release.completed
+    planned = {} if runs_once else attempt.replicas.get(name, {})
     old = replace(untouched, version=Version.OLD)
     new = replace(untouched, version=Version.NEW, replicas=planned)
     has_passed = release.outcome is Outcome.FINISHING
-    if name not in release.hosts:
-        return untouched
-    if service.kind in (Kind.DATA, Kind.MIGRATION):  # once it has run on the data, there is no way back
-        if any(container.release == release.number for host in hosts for container in host.of(name)):
+
+    if service.kind in (Kind.DATA, Kind.MIGRATION):
+        if _has_started(name, release, hosts):  # once it has run on the data, there is no way back
             return new
         return replace(old, replicas=planned) if has_passed else old
     if not has_passed:
         return old
-    has_switched_back = service.kind is Kind.SITE and _runs(old, hosts) and not _runs(new, hosts)
+
+    # A failed version that is to run has been undone, so its old version says nothing about a balancer's verdict.
+    is_rolled_forward = bool(attempt.failures)
+    runs_only_old = service.kind is Kind.SITE and _runs(old, hosts) and not _runs(new, hosts)
+    has_switched_back = runs_only_old and not is_rolled_forward
     if has_switched_back or name not in release.replaced:
         return replace(old, is_given_up=True)
     return new
 
 
+def _by_host(replicas: Sequence[Replica]) -> Mapping[str, int]:
+    return Counter(replica.host for replica in replicas)
+
+
+def _has_started(service: str, release: Release, hosts: Sequence[HostState]) -> bool:
+    started: list[Container] = []
+    for host in hosts:
+        started += host.of(service)
+    return any(container.release == release.number for container in started)
+
+
 def _runs(desired: DesiredService, hosts: Sequence[HostState]) -> bool:
-    return any(map(desired.running_on, hosts))
+    return any(desired.running_on(host) for host in hosts)
 
 
 def unchanged_state(project: Project, hosts: Sequence[HostState]) -> list[DesiredService]:
-    """Return the goal of changing nothing, by which a project is judged between releases."""
-    goal = []
+    """Return the desired state in which all goes on running as it does. It verifies a project between releases."""
+    services = []
     for name, service in project.services.items():
         replicas = {host.name: len(host.running(name)) for host in hosts if host.running(name)}
-        goal.append(DesiredService(name, service.kind, 0, Version.ANY, replicas))
-    return goal
+        services.append(DesiredService(name, service.kind, number=0, version=Version.ANY, replicas=replicas))
+    return services
 
 
 def running_replicas(hosts: Sequence[HostState]) -> Iterator[Replica]:
@@ -186,8 +219,9 @@ def assumed_attempt(history: History, hosts: Sequence[HostState]) -> Attempt:
     present = {(replica.host, replica.service) for replica in before}
     for name in release.replaced:
         earlier = history.last_start_of(name)
-        if earlier and name in history.services and name not in earlier.completed:
-            emptied = (host for host in earlier.hosts[name] if (host, name) not in present)
-            before += (Replica("", host, name, earlier.number) for host in emptied)
+        if earlier is None or name not in history.services or name in earlier.completed:
+            continue
+        emptied_hosts = [host for host in earlier.hosts[name] if (host, name) not in present]
+        before += [Replica("", host, name, earlier.number) for host in emptied_hosts]
     replicas = {name: dict.fromkeys(names, 1) for name, names in release.hosts.items()}
     return Attempt(release.number, tuple(before), replicas)

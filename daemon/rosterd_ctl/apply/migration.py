@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -10,9 +9,11 @@ from typing import Final
 from docker.errors import APIError
 
 from rosterd_ctl.console import print_message
+from rosterd_ctl.hints import docker_on
 from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
+from rosterd_ctl.waiting import wait_until
 
 LINES_AT_ONCE: Final = 200
 REMIND_S: Final = 15.0
@@ -25,14 +26,12 @@ class RunningMigration:
         self._began_at = self._reminded_at = time.monotonic()
 
     def __str__(self) -> str:
-        """Say that it runs, and how to stop it."""
-        url, docker = self._host.url, ["docker"]
-        if url:
-            docker += ["-H" if "://" in url else "--context", url]
-        stop = shlex.join([*docker, "stop", self._container.name])
-        return f"the migration {self._container.service} still runs on {self._host.name}: to stop it, run `{stop}`"
+        """Return a line which says that it runs, and how to stop it."""
+        stop = docker_on(self._host.url, "stop", self._container.name)
+        return f"the migration {self._container.service} still runs on {self._host.name}: to stop it, run {stop}"
 
     def show_progress(self) -> None:
+        """Print the new lines of its log, and now and then how to stop it."""
         with ignore_failure("not every log driver can be read", APIError):
             log = self._host.engine.api.logs(self._container.id, timestamps=True, tail=LINES_AT_ONCE)
             self._show_new(log.decode(errors="replace").split("\n"))
@@ -51,11 +50,21 @@ class RunningMigration:
 
     def await_end(self) -> None:
         print_message(f"waiting, since {self}")
-        while (found := self._host.engine.container(self._container.id)) and found["State"]["Running"]:
-            self.show_progress()
-            time.sleep(1)
+        wait_until(self._has_ended, limit_s=None, poll_s=1.0)
+
+    def _has_ended(self) -> bool:
+        inspected = self._host.engine.container(self._container.id)
+        if not inspected or not inspected["State"]["Running"]:
+            return True
+        self.show_progress()
+        return False
 
 
 def running_migrations(hosts: Sequence[Host], project: str, names: Collection[str]) -> list[RunningMigration]:
-    found = ((host, container) for host in hosts for name in names for container in host.containers(project, name))
-    return [RunningMigration(host, container) for host, container in found if container.is_running]
+    """Return the running containers of these services."""
+    running = []
+    for host in hosts:
+        for name in names:
+            containers = host.containers(project, name)
+            running += [RunningMigration(host, container) for container in containers if container.is_running]
+    return running

@@ -29,12 +29,10 @@ _Start = tuple[str, float]
 
 @contextlib.contextmanager
 def proxies_following(context: ApplyContext, history: History, *, is_recovery: bool = False) -> Iterator[None]:
-    """Meanwhile, watch the services of the unfinished release that have a proxy."""
-    release, pairs = history.releases[-1], set[tuple[str, str]]()
-    for project in filter(None, (history.current, release.project)):
-        for name in release.hosts.keys() & project.services.keys():
-            pairs.update((proxy, name) for proxy in proxies_of(project, project.services[name]))
-    followers = [_Follower(host, context.project, pairs, is_recovery=is_recovery) for host in context.hosts if pairs]
+    """During the block, reload each proxy whose upstream gets a new address through the unfinished release."""
+    followers = []
+    if pairs := _proxies_and_upstreams(history):
+        followers = [_Follower(host, context.project, pairs, is_recovery=is_recovery) for host in context.hosts]
     for follower in followers:
         follower.follow()
         follower.start()
@@ -47,13 +45,30 @@ def proxies_following(context: ApplyContext, history: History, *, is_recovery: b
             follower.join()
 
 
+def _proxies_and_upstreams(history: History) -> set[tuple[str, str]]:
+    """Return each proxy with an upstream that the unfinished release starts, by its definitions or the earlier ones."""
+    release = history.releases[-1]
+    pairs = set()
+    for project in (history.current, release.project):
+        if project is None:
+            continue
+        for upstream in release.hosts.keys() & project.services.keys():
+            for proxy in proxies_of(project, project.services[upstream]):
+                pairs.add((proxy, upstream))
+    return pairs
+
+
 class _Follower(threading.Thread):
-    """`pairs` has the names of each proxy and its upstream. Between hosts, no address changes."""
+    """Watches the proxies of one host, since no address changes between hosts. `pairs` has (proxy, upstream)."""
 
     def __init__(self, host: Host, project: str, pairs: Collection[tuple[str, str]], *, is_recovery: bool) -> None:
         super().__init__(daemon=True)
-        self._host, self._project, self._pairs, self._is_recovery = host, project, sorted(pairs), is_recovery
+        self._host = host
+        self._project = project
+        self._pairs = sorted(pairs)
+        self._is_recovery = is_recovery
         self._known: dict[tuple[_Start, str], set[_Start]] = {}
+        """For a proxy and the name of an upstream, the containers whose addresses it has looked up."""
         self.is_over = threading.Event()
 
     def run(self) -> None:
@@ -63,7 +78,7 @@ class _Follower(threading.Thread):
             print_message(f"warning: {failure}")
 
     def follow(self) -> list[str]:
-        """Return what has failed. The next call tries it again."""
+        """Update every proxy once, and return what has failed. The next call tries that again."""
         failures = []
         for proxy, upstream in self._pairs:
             try:
@@ -76,9 +91,10 @@ class _Follower(threading.Thread):
         return failures
 
     def _update(self, proxy: Container, upstream: str) -> None:
-        """A proxy is left alone while its addresses all work, which keeps it from a version that is on trial."""
+        """Reload a proxy that has a stale address. Leaving any other alone keeps it from a version on trial."""
         running = self._running(upstream)
-        key, present = (_start_of(proxy), upstream), set(map(_start_of, running))
+        key = (_start(proxy), upstream)
+        present = _starts(running)
         known = self._known.setdefault(key, self._known_at_first(proxy, running))
         is_stale = not known or not known <= present
         if present and is_stale:
@@ -86,15 +102,18 @@ class _Follower(threading.Thread):
             self._known[key] = present
 
     def _known_at_first(self, proxy: Container, running: Sequence[Container]) -> set[_Start]:
-        if self._is_recovery:  # nobody has watched since that run died
+        if self._is_recovery:  # nobody has watched since that command died
             running = [container for container in running if container.started_at <= proxy.started_at]
-        return set(map(_start_of, running))
+        return _starts(running)
 
     def _reload(self, proxy: Container, upstream: str) -> None:
-        engine, done = self._host.engine, "reloaded"
+        """Have nginx reload, and restart any other proxy."""
+        engine = self._host.engine
+        done = "reloaded"
         exit_code, _, _ = engine.execute(proxy.id, RELOAD_NGINX)
         if exit_code:
-            if _start_of(proxy) not in map(_start_of, self._running(proxy.service)):  # the release has just stopped it
+            was_just_stopped = _start(proxy) not in _starts(self._running(proxy.service))
+            if was_just_stopped:
                 return
             stop(engine.api, proxy.id)
             engine.api.start(proxy.id)
@@ -106,5 +125,9 @@ class _Follower(threading.Thread):
         return [container for container in containers if container.status == "running"]
 
 
-def _start_of(container: Container) -> _Start:
+def _start(container: Container) -> _Start:
     return container.id, container.started_at
+
+
+def _starts(containers: Sequence[Container]) -> set[_Start]:
+    return {_start(container) for container in containers}

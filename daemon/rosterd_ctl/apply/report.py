@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd_ctl.apply.converge import Result
+from rosterd_ctl.apply.result import Result
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import rosterctl

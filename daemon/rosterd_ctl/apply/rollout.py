@@ -1,4 +1,4 @@
-"""Tries a plan out, and decides whether the release has passed. The settlement then makes the winner run.
+"""Applies the operations of a plan, and commits them all or reverts them all. The convergence then ends the release.
 
 Nothing old is removed until everything new has passed and the history says so. Whoever finds an unfinished release
 there can therefore undo it, or finish it.
@@ -7,325 +7,239 @@ there can therefore undo it, or finish it.
 from __future__ import annotations
 
 import contextlib
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
 
 from rosterd_ctl.apply.context import ApplyContext
-from rosterd_ctl.apply.converge import Convergence, Result
-from rosterd_ctl.apply.migration import RunningMigration
+from rosterd_ctl.apply.converge import Convergence
+from rosterd_ctl.apply.operations.base import Operation, SiteFailed, Trial
+from rosterd_ctl.apply.operations.data import Data
+from rosterd_ctl.apply.operations.migration import Migration
+from rosterd_ctl.apply.operations.site import Site
+from rosterd_ctl.apply.operations.worker import Worker
 from rosterd_ctl.apply.proxies import proxies_following
-from rosterd_ctl.apply.replacement import InPlace, Replacement
-from rosterd_ctl.apply.snapshot import SiteSnapshot
-from rosterd_ctl.apply.switch import SiteSwitch
-from rosterd_ctl.apply.unit import Unit
-from rosterd_ctl.apply.verify import STEADY_S
+from rosterd_ctl.apply.result import Result
+from rosterd_ctl.apply.switch import Decision, SiteSwitch
 from rosterd_ctl.console import ignore_interrupts, on_interrupt, print_message
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.planning.plan import Action, Plan, Step
-from rosterd_ctl.planning.roll_forward import drops_protection, roll_forward_steps
+from rosterd_ctl.planning.plan import Plan, Step
+from rosterd_ctl.planning.roll_forward import drops_protection, roll_forward_services
 from rosterd_ctl.project.model import Document, Kind
 from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure
 from rosterd_ctl.state.history import Outcome, Release
-from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
-from rosterd_ctl.state.survey import read_host_state
 from rosterd_ctl.transfer.artifacts import Artifacts
-
-POLL_S: Final = 0.25
-REMIND_S: Final = 15.0
-
-
-class _SiteFailed(CtlError):
-    """Its switch has ended without a decision of this run, or its app has died."""
 
 
 class Rollout:
-    """`documents` has the Compose file of each host."""
+    """One release, from its first operation to its outcome. `documents` has the Compose file of each host."""
 
     def __init__(
         self, context: ApplyContext, records: Records, artifacts: Artifacts, documents: Mapping[str, Document]
     ) -> None:
-        self._context, self._records, self._artifacts, self._documents = context, records, artifacts, documents
-        self._switches: list[SiteSwitch] = []
+        self._context = context
+        self._records = records
+        self._artifacts = artifacts
+        self._trial = Trial(context, records, documents, self._check_sites)
+        self._operations: list[Operation] = []
+        """Those that have begun, and were not given up."""
         self._cause = ""
         self._is_interrupted = False
-        self._replacements: list[Replacement] = []
 
     def carry_out(self, plan: Plan) -> Result:
         with proxies_following(self._context, self._records.history):
-            self._try_out(plan)
-            unended = [
-                f"the switch of {switch.name} has not ended" for switch in self._switches if switch.exit_code is None
-            ]
-            return Convergence(self._context, self._records, self._artifacts).converge(unended, list(self._failures()))
-
-    def _try_out(self, plan: Plan) -> None:
-        try:
-            on_interrupt(self._interrupt)
-            for step in plan.steps:
-                self._take(step)
-            self._await_verdicts()
-            for replacement in self._unjudged:
-                with self._on_trial(replacement):
-                    self._await_steady(replacement)
-            self._check_all()
-            passed = self._as_passed()
-            ignore_interrupts()
-            self._records.require_locks()
-        except (KeyboardInterrupt, *FAILURES) as error:
-            ignore_interrupts()
-            self._cause = describe_error(error)
-            print_message(f"undoing the release: {self._cause}")
-            self._undo()
-            if sites := self._stranded_sites(plan):
-                self._roll_forward(roll_forward_steps(plan, sites))
-        else:
-            self._keep(passed)
-
-    @property
-    def _parts(self) -> list[Replacement]:
-        return [part for replacement in self._replacements for part in replacement.parts]
-
-    @property
-    def _unjudged(self) -> list[Replacement]:
-        """The services that no balancer watches."""
-        return [part for part in self._parts if part.step.service.kind in (Kind.DATA, Kind.WORKER)]
-
-    @property
-    def _units(self) -> list[Unit]:
-        return [replacement for replacement in self._replacements if isinstance(replacement, Unit)]
-
-    def _replacement_for(self, step: Step) -> Replacement:
-        if step.service.kind is Kind.SITE:
-            return Unit(self._context, step, self._records.locks, self._units)
-        if step.action is Action.RESTART:
-            return InPlace(self._context.project, step, self._records.locks)
-        return Replacement(self._context.project, step, self._records.locks)
-
-    def _take(self, step: Step) -> None:
-        service = step.service
-        if service.kind is Kind.WORKER and step.action is Action.REPLACE:
-            self._await_verdicts()
-        needs = {name for part in (*step.apps, step) for name in part.service.needs}
-        for needed in (part for part in self._unjudged if part.name in needs):
-            with self._on_trial(needed):
-                self._await(needed.is_ready, f"the HEALTHCHECK of {needed.name}", self._limit_s(needed))
-        replacement = self._replacement_for(step)
-        print_message(
-            f"{service.name}: {step.action.value}" + "".join(f", with {app.service.name}" for app in step.apps)
-        )
-        self._replacements.append(replacement)
-        if step.action is Action.RESUME:
-            replacement.adopt_stopped()
-            replacement.start()
-        elif service.kind is Kind.MIGRATION:
-            self._migrate(replacement)
-        elif service.kind is Kind.SITE:
-            self._switch(replacement)
-        else:
-            with self._on_trial(replacement):
-                self._swap(replacement)
-
-    @contextlib.contextmanager
-    def _on_trial(self, replacement: Replacement) -> Iterator[None]:
-        """A rollback of a site goes on without a worker that fails, since an undo would bring the bad site back."""
-        try:
-            yield
-        except _SiteFailed:
-            raise
-        except FAILURES as error:
-            release = self._records.release
-            has_site = any(release.services[name].kind is Kind.SITE for name in release.replaced)
-            is_app = replacement not in self._replacements
-            if is_app or not (release.rollback_to and has_site and replacement.step.service.kind is Kind.WORKER):
-                raise
-            self._give_up(replacement, error)
-
-    def _give_up(self, worker: Replacement, error: Exception) -> None:
-        print_message(f"going on without {worker.name}: {describe_error(error)}")
-        worker.revert()
-        self._replacements.remove(worker)
-
-    def _create(self, replacement: Replacement) -> None:
-        replacement.create(self._documents)
-        created = (found for part in replacement.parts for found in part.new())
-        self._records.add_replicas(Replica.of(host.name, container) for host, container in created)
-
-    def _migrate(self, replacement: Replacement) -> None:
-        def has_completed() -> bool:
             try:
-                return replacement.has_completed()
-            finally:  # afterwards, so that the last lines are shown too
-                migration.show_progress()
-
-        self._create(replacement)
-        replacement.start()
-        migration = RunningMigration(*replacement.new()[0])
-        self._await(has_completed)
-
-    def _switch(self, site: Replacement) -> None:
-        """Return once the new version serves. Its watch goes on beside that of the next site."""
-        # Nightly restarts would push out the snapshot from before the last migration.
-        if site.step.service.takes_snapshot and not self._records.release.is_restart:
-            site.snapshot = SiteSnapshot(site.name, self._records, self._context.judging.skipped)
-        self._create(site)
-        switch = SiteSwitch(self._context, site.name, site)
-        switch.start()
-        self._switches.append(switch)
-        self._await(lambda: switch.is_serving)
-
-    def _swap(self, replacement: Replacement) -> None:
-        self._create(replacement)
-        replacement.swap()
-        if replacement.step.service.kind is Kind.DATA:  # from here on, an undo leaves it alone
-            if replacement.has_old:
-                self._await_steady(replacement)
+                on_interrupt(self._interrupt)
+                for step in plan.steps:
+                    self._apply(self._operation_for(step))
+                self._await_verdict()
+                passed = self._passed_release()
+                ignore_interrupts()
+                self._records.require_locks()
+            except (KeyboardInterrupt, *FAILURES) as error:
+                ignore_interrupts()
+                self._cause = describe_error(error)
+                print_message(f"undoing the release: {self._cause}")
+                self._revert()
+                self._roll_forward_if_stranded(plan)
             else:
-                self._await(replacement.is_ready, f"the HEALTHCHECK of {replacement.name}", self._limit_s(replacement))
-            replacement.commit()
-            self._record_data()
+                self._commit(passed)
+            return self._converge()
 
-    def _record_data(self) -> None:
-        records = self._records
-        states = [read_host_state(host, self._context.project, records.ledger) for host in self._context.hosts]
-        records.ledger = records.ledger.with_hosts(states)
-        records.save()
+    def _operation_for(self, step: Step) -> Operation:
+        match step.service.kind:
+            case Kind.SITE:
+                return Site(self._trial, step, earlier=self._sites)
+            case Kind.WORKER:
+                return Worker(self._trial, step)
+            case Kind.DATA:
+                return Data(self._trial, step)
+            case Kind.MIGRATION:
+                return Migration(self._trial, step)
 
-    def _await_verdicts(self) -> None:
-        self._await(lambda: all(each.has_passed for each in self._switches))
+    @property
+    def _sites(self) -> list[Site]:
+        return [operation for operation in self._operations if isinstance(operation, Site)]
 
-    def _await_steady(self, replacement: Replacement) -> None:
-        if not replacement.is_steady():
-            print_message(f"{replacement.name}: watching its first {STEADY_S:g} s")
-        limit_s = self._limit_s(replacement) + STEADY_S
-        self._await(replacement.is_steady, f"the HEALTHCHECK of {replacement.name}", limit_s)
+    @property
+    def _switches(self) -> list[SiteSwitch]:
+        return [site.switch for site in self._sites if site.switch]
 
-    def _limit_s(self, replacement: Replacement) -> float:
-        return self._context.start_limit_s(container for _, container in replacement.new())
+    # --- apply -----------------------------------------------------------------------------------------------------
 
-    def _await(self, is_done: Callable[[], bool], what: str = "", limit_s: float | None = None) -> None:
-        """A site tells its own progress, and has its own limits."""
-        began_at = reminded_at = time.monotonic()
-        while not is_done():
-            self._check_sites()
-            now = time.monotonic()
-            if limit_s is not None and now >= began_at + limit_s:
-                raise CtlError(f"waited {limit_s:g} s for {what}: if it needs longer, raise --wait")
-            if what and now >= reminded_at + REMIND_S:
-                print_message(f"waiting for {what} ({now - began_at:.0f} s)")
-                reminded_at = now
-            time.sleep(POLL_S)
+    def _apply(self, operation: Operation) -> None:
+        if operation.follows_sites:
+            self._await_sites()
+        for earlier in list(self._operations):
+            with self._giving_up_if_optional(earlier):
+                earlier.await_ready(operation.step.needs)
+        print_message(operation.describe())
+        self._operations.append(operation)
+        with self._giving_up_if_optional(operation):
+            operation.apply()
 
-    def _check_sites(self) -> None:
-        for switch in self._switches:
-            if not switch.is_alive():
-                raise _SiteFailed(f"{switch.name} has failed")
-        try:
-            for unit in self._units:
-                unit.check_apps()
-        except FAILURES as error:
-            raise _SiteFailed(describe_error(error)) from None
+    def _await_verdict(self) -> None:
+        """Return once everything has passed. Raises one of `FAILURES` if anything has not."""
+        self._await_sites()
+        for operation in list(self._operations):
+            with self._giving_up_if_optional(operation):
+                operation.await_steady()
 
-    def _check_all(self) -> None:
-        """What has passed earlier may have failed since."""
+        # What has passed earlier may have failed since.
         for switch in self._switches:
             switch.ask_again()
-        self._await_verdicts()
-        for replacement in self._unjudged:
-            with self._on_trial(replacement):
-                replacement.is_ready()
+        self._await_sites()
+        for operation in list(self._operations):
+            with self._giving_up_if_optional(operation):
+                operation.require_alive()
 
-    def _as_passed(self) -> Release:
-        containers = [container for replacement in self._unjudged for _, container in replacement.new()]
+    def _await_sites(self) -> None:
+        self._trial.wait_for(lambda: all(switch.has_passed for switch in self._switches))
+
+    def _check_sites(self) -> None:
+        for site in self._sites:
+            site.check()
+
+    @contextlib.contextmanager
+    def _giving_up_if_optional(self, operation: Operation) -> Iterator[None]:
+        """If an optional operation fails in the block, revert it alone, and go on without it."""
+        try:
+            yield
+        except SiteFailed:
+            raise
+        except FAILURES as error:
+            if not operation.is_optional:
+                raise
+            print_message(f"going on without {operation.name}: {describe_error(error)}")
+            operation.revert()
+            self._operations.remove(operation)
+
+    # --- commit ----------------------------------------------------------------------------------------------------
+
+    def _passed_release(self) -> Release:
+        """Return the release's record for the case that all operations which are left have passed."""
+        applied: set[str] = set()
+        containers = []
+        for operation in self._operations:
+            applied.update(part.name for part in operation.parts)
+            for part in operation.watched:
+                containers += [container for _, container in part.inspect_new()]
         release = self._records.release.with_completed(containers)
-        passed = {part.name for part in self._parts}
-        replaced = tuple(name for name in release.replaced if name in passed)
+        replaced = tuple(name for name in release.replaced if name in applied)
         return replace(release, outcome=Outcome.FINISHING, replaced=replaced)
 
-    def _keep(self, passed: Release) -> None:
-        try:
-            self._records.amend(passed)
-        except CtlError as error:
-            raise CtlError(f"{error}. The next deploy or rollback ends release {passed.number}") from None
-        for replacement in self._replacements:
+    def _commit(self, passed: Release) -> None:
+        self._record(passed)
+        for operation in self._operations:
             with ignore_failure("the next survey finds what is left"):
-                replacement.commit()
-        self._end_switches(is_approved=True)
+                operation.commit()
+        self._end_switches(Decision.APPROVED)
 
-    def _undo(self) -> None:
-        """The sites go back first: they have the visitors, and the new ones may need the new workers."""
-        self._end_switches(is_approved=False)
-        for replacement in reversed([each for each in self._replacements if not each.is_committed]):
-            try:
-                replacement.revert()
-            except FAILURES as error:
-                print_message(f"{replacement.name}: {describe_error(error)}")
-
-    def _stranded_sites(self, plan: Plan) -> list[str]:
-        """Return the sites that serve only in the new version, if that may run although it has failed."""
-        has_ended = all(switch.exit_code is not None for switch in self._switches)
-        if self._is_interrupted or not has_ended or drops_protection(plan, self._records.history):
-            return []
-        certain = {unit.name for unit in self._units if not unit.has_lost_app and not self._was_judged_early(unit)}
-        stranded = (switch.name for switch in self._switches if switch.old_failure and switch.new_serves)
-        return [name for name in stranded if name in certain]
-
-    def _was_judged_early(self, unit: Unit) -> bool:
-        """Its old version may have failed only because a service that it uses was not back yet."""
-        others = (other for other in self._replacements if other is not unit and not other.is_committed)
-        undone = [part.name for other in others for part in other.parts if part.has_old]
-        return any(part.step.service.uses(name) for part in unit.parts for name in undone)
-
-    def _roll_forward(self, steps: Sequence[Step]) -> None:
-        """Swap again, without a verdict. The record comes last, since until then the guards would take it back."""
-        self._replacements = []
+    def _record(self, release: Release) -> None:
+        """Store that the release is the one to run. From here on, a recovery would finish it."""
         try:
-            self._records.require_locks()
-            for step in steps:
-                print_message(f"{step.service.name}: starting the new version after all, since there is no way back")
-                self._force(self._replacement_for(step))
-            passed = self._as_passed()
-            self._records.require_locks()
-        except FAILURES as error:
-            print_message(f"undoing that too: {describe_error(error)}")
-            self._undo()
-        else:
-            self._keep(passed)
+            self._records.amend(release)
+        except CtlError as error:
+            raise CtlError(f"{error}. The next deploy or rollback ends release {release.number}") from None
 
-    def _force(self, replacement: Replacement) -> None:
-        self._replacements.append(replacement)
-        try:
-            self._create(replacement)
-            replacement.swap()
-        except FAILURES as error:
-            if replacement.step.service.kind is Kind.SITE:
-                raise
-            self._give_up(replacement, error)
-
-    def _failures(self) -> Iterator[str]:
-        """Yield both errors of each site whose undo has not helped."""
-        release = self._records.release
-        for switch in (switch for switch in self._switches if switch.old_failure):
-            new = f"has failed ({switch.new_failure or self._cause})"
-            old = f"the old one no longer serves ({switch.old_failure})"
-            if release.outcome is Outcome.FINISHING and switch.name in release.replaced:
-                yield f"the new version of {switch.name} {new}, but runs, since {old}: deploy a fix"
-            else:
-                yield f"the new version of {switch.name} {new}, and {old}: deploy a fix, or restore its data"
+    # --- revert ----------------------------------------------------------------------------------------------------
 
     def _interrupt(self) -> None:
+        """Give the requests back to the old versions at once. This runs in the signal handler."""
         self._is_interrupted = True
-        self._decide(is_approved=False)
+        for site in self._sites:
+            site.decide(Decision.CANCELLED)
 
-    def _decide(self, *, is_approved: bool) -> None:
-        for unit in self._units:
-            unit.is_cancelled = not is_approved
-        for switch in self._switches:
-            switch.decide(is_approved=is_approved)
+    def _revert(self) -> None:
+        """Undo the release. The sites go back first: they have the clients, and the new ones may need new workers."""
+        self._end_switches(Decision.CANCELLED)
+        for operation in reversed(self._operations):
+            try:
+                operation.revert()
+            except FAILURES as error:
+                print_message(f"{operation.name}: {describe_error(error)}")
 
-    def _end_switches(self, *, is_approved: bool) -> None:
-        self._decide(is_approved=is_approved)
+    def _end_switches(self, decision: Decision) -> None:
+        for site in self._sites:
+            site.decide(decision)
         for switch in self._switches:
             switch.join()
+
+    # --- an undo that has not helped -------------------------------------------------------------------------------
+
+    def _roll_forward_if_stranded(self, plan: Plan) -> None:
+        """Make the failed version the desired one for each site that serves in no other. The convergence starts it."""
+        have_switches_ended = all(switch.has_ended for switch in self._switches)
+        if self._is_interrupted or not have_switches_ended or drops_protection(plan, self._records.history):
+            return
+        stranded = [site.name for site in self._sites if self._is_stranded(site)]
+        if not stranded:
+            return
+        try:
+            self._records.require_locks()
+        except FAILURES as error:
+            print_message(f"the new version is not started again: {describe_error(error)}")
+            return
+        services = roll_forward_services(plan, stranded)
+        for name in services:
+            print_message(f"{name}: starting the new version after all, since there is no way back")
+        self._records.ledger = self._records.ledger.with_failures(self._failures(running=stranded))
+        self._record(replace(self._records.release, outcome=Outcome.FINISHING, replaced=services))
+
+    def _is_stranded(self, site: Site) -> bool:
+        """Return whether it is certain that a site serves in its new version, and no longer in its old one."""
+        if site.switch is None:
+            return False
+        aftermath = site.switch.aftermath
+        is_new_version_whole = aftermath.new_serves and not site.has_lost_app
+        return bool(aftermath.old_failure) and is_new_version_whole and not self._was_judged_early(site)
+
+    def _was_judged_early(self, site: Site) -> bool:
+        """Return whether its old version may have failed only because a service that it uses was not back yet."""
+        reverted = []
+        for operation in self._operations:
+            if operation is not site and not operation.is_permanent:
+                reverted += [part.name for part in operation.parts if part.has_old]
+        return any(site.step.uses(name) for name in reverted)
+
+    def _failures(self, running: Sequence[str] = ()) -> list[str]:
+        """Return both errors of each site whose undo has not helped. `running` are those that are rolled forward."""
+        failures = []
+        for switch in self._switches:
+            aftermath = switch.aftermath
+            if not aftermath.old_failure:
+                continue
+            new = f"the new version of {switch.name} has failed ({aftermath.new_failure or self._cause})"
+            old = f"the old one no longer serves ({aftermath.old_failure})"
+            if switch.name in running:
+                failures.append(f"{new}, but runs, since {old}: deploy a fix")
+            else:
+                failures.append(f"{new}, and {old}: deploy a fix, or restore its data")
+        return failures
+
+    # --- the end ---------------------------------------------------------------------------------------------------
+
+    def _converge(self) -> Result:
+        unended = [f"the switch of {switch.name} has not ended" for switch in self._switches if not switch.has_ended]
+        failures = self._records.ledger.attempt.failures or self._failures()
+        return Convergence(self._context, self._records, self._artifacts).converge(unended, failures)

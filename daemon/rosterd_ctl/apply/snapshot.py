@@ -1,7 +1,7 @@
 """A site's snapshot during a release.
 
-The right to restore it unasked exists only in the memory of the run that has taken it. On disk each snapshot is spent
-from the start, so no guard, recovery or rollback can take a write back.
+The right to restore it unasked exists only in the memory of the command that has taken it. On disk each snapshot is
+spent from the start, so no lock, recovery or rollback can take a write back.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from rosterd_ctl.hints import docker_on, rosterctl, rosterctl_on
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.planning.plan import Plan
-from rosterd_ctl.project.model import EXTENSION
+from rosterd_ctl.project.model import EXTENSION, Mount
 from rosterd_ctl.remote.balancer import possible_traffic_reason
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
-from rosterd_ctl.remote.running import ONE_OFF, Container, parse_container, parse_neighbour
+from rosterd_ctl.remote.running import ONE_OFF, Container, HostState, parse_container, parse_neighbour
 from rosterd_ctl.state.records import Records
 from rosterd_node.lock.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
 from rosterd_node.lock.swap import Swap
@@ -29,20 +29,23 @@ class SiteSnapshot:
     def __init__(self, site: str, records: Records, skipped: Collection[str]) -> None:
         project = records.release.project
         assert project is not None  # noqa: S101  only an ended release has none
-        self._project, self._site, self._locks = project.name, site, records.locks
+        self._project = project.name
+        self._site = site
+        self._locks = records.locks
         self._release = records.release.number
         self._unit = [part.name for part in snapshot_checks.unit_of(project, project.services[site])]
         self._copies: dict[Lock, Copy] = {}
-        self._why_spent = snapshot_checks.bypass(project, project.services[site])
+        self._spent_reason = snapshot_checks.bypass(project, project.services[site])
         if skipped:
-            self._why_spent = f"the balancer {min(skipped)} was skipped"
+            self._spent_reason = f"the balancer {min(skipped)} was skipped"
 
     def take(self) -> None:
-        """The old containers are stopped, and the new ones are created."""
+        """Copy the site's data on each host. The old containers have to be stopped, and the new ones created."""
         in_parallel(self._take_on, self._locks)
 
     def spend(self) -> None:
-        self._why_spent = "the new version has had requests"
+        """Give up the right to restore the snapshot unasked."""
+        self._spent_reason = "the new version has had requests"
 
     def take_back(self, lock: Lock) -> None:
         """Restore the data, unless that could lose a write. If this raises, the host may still be copying."""
@@ -50,7 +53,7 @@ class SiteSnapshot:
         if (copy := self._copies.pop(lock, None)) is None:
             return
         try:
-            if not (cause := self._why_kept(lock.host)):
+            if not (cause := self._reason_to_keep_data(lock.host)):
                 with stopped(lock, self._site, users_of(lock.host, copy)):
                     aside = lock.restore_snapshot(copy, Label(self._site, OF_FAILED_RELEASE, self._release))
                 self._print(f"restored snapshot {copy.number}; the failed version's data is snapshot {aside.number}")
@@ -65,28 +68,39 @@ class SiteSnapshot:
         containers = self._containers_on(lock.host)
         new = [container for container in containers if container.release == self._release]
         unchanged_apps = [container for container in containers if container.is_running]
-        sources = snapshot_checks.sources_of(mount for part in new + unchanged_apps for mount in part.mounts.values())
+        mounts: list[Mount] = []
+        for container in (*new, *unchanged_apps):
+            mounts += container.mounts.values()
+        sources = snapshot_checks.sources_of(mounts)
         if not sources:
             return
         if jobs := _writing_jobs(lock.host, self._project, sources):  # it has started together with the release
-            self._why_spent = f"{jobs[0].name} may have written to it"
+            self._spent_reason = f"{jobs[0].name} may have written to it"
         label = Label(self._site, BEFORE_RELEASE, last_release(containers, self._site))
         with stopped(lock, self._site, unchanged_apps):
             copy = lock.take_snapshot(sources, label)
         self._copies[lock] = copy
         self._print(f"took snapshot {copy.number} on {lock.host.name} ({megabytes(copy.size)})")
 
-    def _why_kept(self, host: Host) -> str:
-        """The balancers are asked last, when nothing is left that could accept a write after their answer."""
-        if self._why_spent:
-            return self._why_spent
+    def _reason_to_keep_data(self, host: Host) -> str:
+        """Return why a restore could lose a write; empty if it cannot.
+
+        The balancers are asked last, when nothing is left that could accept a write after their answer.
+        """
+        if self._spent_reason:
+            return self._spent_reason
         for container in self._containers_on(host):
-            if container.release == self._release or (container.service == self._site and container.is_running):
+            is_new = container.release == self._release
+            may_get_requests = container.service == self._site and container.is_running
+            if is_new or may_get_requests:
                 return f"{container.name} is still there"
         return possible_traffic_reason([lock.host for lock in self._locks], f"{self._project}/{self._site}")
 
     def _containers_on(self, host: Host) -> list[Container]:
-        return [container for name in self._unit for container in host.containers(self._project, name)]
+        containers = []
+        for name in self._unit:
+            containers += host.containers(self._project, name)
+        return containers
 
     def _print(self, text: str) -> None:
         print_message(f"{self._site}: {text}")
@@ -97,15 +111,17 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
     sites = [service for service in plan.created if service.takes_snapshot]
     if not sites:
         return
-    states = {state.name: state for placed in plan.definitions.placement.hosts.values() for state in placed}
+    states: dict[str, HostState] = {}
+    for placed in plan.definitions.placement.hosts.values():
+        states.update({state.name: state for state in placed})
     for lock in locks:
         if not lock.keeps_ledger:  # also one with only a balancer, which has to vouch for the hold
             raise Refused(f"rosterd on {lock.host.name} is too old for {EXTENSION}.snapshot: run {rosterctl('setup')}")
         if (state := states.get(lock.host.name)) is None:
             continue
-        sources = {
-            source for site in sites for source in snapshot_checks.planned_sources(plan.definitions, site, state)
-        }
+        sources: set[str] = set()
+        for site in sites:
+            sources.update(snapshot_checks.planned_sources(plan.definitions, site, state))
         _require_no_job(lock.host, plan.definitions.project.name, sources)
         try:
             if sources:
@@ -115,7 +131,7 @@ def require_room(plan: Plan, locks: Sequence[Lock]) -> None:
 
 
 def _writing_jobs(host: Host, project: str, sources: Collection[str]) -> list[Container]:
-    """A plan does not see the containers of `run`."""
+    """Return the containers of `run` that can write to these sources. A plan does not see them."""
     listed = map(parse_neighbour, host.engine.api.containers(all=False))
     jobs = (container for container in listed if container.labels.get(ONE_OFF) == "True")
     return snapshot_checks.writers(project, jobs, sources)
@@ -130,13 +146,14 @@ def _require_no_job(host: Host, project: str, sources: Collection[str]) -> None:
 
 
 def missing_on(host: Host, sources: Collection[str]) -> set[str]:
-    """Mounting these would create them."""
+    """Return the volumes and paths that a host lacks. Mounting them would create them."""
     paths = {source for source in sources if source.startswith("/")}
     volumes = {volume["Name"] for volume in host.engine.api.volumes()["Volumes"] or ()}
     return (set(sources) - paths - volumes) | host.missing_among(paths)
 
 
 def last_release(containers: Sequence[Container], site: str) -> int | None:
+    """Return the release of the site's container that has started last, and so has last written its data."""
     started = [container for container in containers if container.service == site and container.status != "created"]
     return max(started, key=lambda container: container.started_at).release if started else None
 
@@ -151,7 +168,7 @@ def users_of(host: Host, copy: Copy) -> list[Container]:
 
 @contextlib.contextmanager
 def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[None]:
-    """Keep containers from running, also after a reboot. If this run dies, the guard starts those that ran."""
+    """Keep containers from running, also after a reboot. If this command dies, the lock starts those that ran."""
     api, key = lock.host.engine.api, f"snapshot of {site}"
     swap = Swap.of(api, (container.id for container in containers if container.is_running), ())
     resting = (container for container in containers if not container.is_running)
@@ -163,7 +180,7 @@ def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[
         swap.stop_old(api)
         yield
     finally:
-        lock.require_held()  # the guard answers only while the data is whole
+        lock.require_held()  # it responds only while the data is whole
         for container in started_by_boot:
             api.update_container(container.id, restart_policy=container.restart_policy)  # type: ignore[arg-type]
         swap.revert(api)

@@ -10,10 +10,10 @@ import queue
 import threading
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
+from enum import Enum, auto
+from typing import Final, Protocol
 
 from rosterd_ctl.apply.context import ApplyContext
-from rosterd_ctl.apply.replacement import Replacement
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
@@ -27,88 +27,106 @@ from rosterd_node.deploy_protocol import Cancel, Command, Engines, Renew, Report
 RENEW_S: Final = 3.0
 
 
-class SiteSwitch(threading.Thread):
-    """It keeps the new version only after `decide`. Without a replacement, it clears up after a run that has died."""
+class Decision(Enum):
+    """What the rollout has made of the whole release."""
 
-    def __init__(self, context: ApplyContext, service: str, replacement: Replacement | None = None) -> None:
+    PENDING = auto()
+    APPROVED = auto()
+    CANCELLED = auto()
+
+
+class Switchable(Protocol):
+    """What a switch needs of its site's containers. `operations.site.Site` has the details."""
+
+    @property
+    def has_old(self) -> bool: ...
+    @property
+    def stops_first(self) -> bool: ...
+    def involves(self, container: Container) -> bool: ...
+    def stop_old(self) -> None: ...
+    def start_new(self) -> None: ...
+    def admit(self) -> None: ...
+    def revert(self) -> None: ...
+
+
+class SiteSwitch(threading.Thread):
+    """Keeps the new version only once it is approved. Without a `site`, it clears up after a command that has died."""
+
+    def __init__(self, context: ApplyContext, service: str, site: Switchable | None = None) -> None:
         super().__init__(name=service, daemon=True)
-        self._context, self._replacement = context, replacement
+        self._context = context
+        self._site = site
+        stops_first = site is not None and site.stops_first
         self._request = Request(
             name=f"{context.project}/{service}",
             owner=context.person,
             hosts=tuple(host.name for host in context.hosts),
             judging=context.judging,
-            stops_first=bool(replacement and (replacement.step.stop_first_reason or not replacement.has_old)),
-            only_recovers=replacement is None,
+            stops_first=stops_first,
+            only_recovers=site is None,
+            admits=stops_first,
         )
-        self._request = replace(self._request, admits=self._request.stops_first)
         self._probes = Probes(lists_early=True)
-        self._is_holding = self._is_admitted = False
+        self._is_holding = False
+        """The balancers hold the requests of a site that was stopped, so each second counts."""
+        self._is_admitted = False
         self._seen_running: set[str] = set()
-        self._aftermath = protocol.Aftermath()
         self._state = ""
-        self._has_failed = False
-        self._decisions: list[bool] = []
+        """The balancer's token for its state machine."""
+        self._has_command_failed = False
+        self._decision = Decision.PENDING
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._has_news = threading.Event()
         self.is_serving = False
         self.has_passed = False
+        self.aftermath = protocol.Aftermath()
         self.exit_code: int | None = None
 
     @property
-    def old_failure(self) -> str:
-        """After the undo of a site that was stopped first: why the old version no longer serves as it did."""
-        return self._aftermath.old_failure
-
-    @property
-    def new_failure(self) -> str:
-        return self._aftermath.new_failure
-
-    @property
-    def new_serves(self) -> bool:
-        """Until that undo, the new version passed its health check and had not crashed."""
-        return self._aftermath.new_serves
+    def has_ended(self) -> bool:
+        """True if the balancer has ended the switch. The thread also ends when the balancer is lost."""
+        return self.exit_code is not None
 
     def ask_again(self) -> None:
-        """`has_passed` returns once the balancer has said so anew."""
+        """Clear `has_passed` until the balancer has confirmed it."""
         self.has_passed = False
         self._has_news.set()
 
-    def decide(self, *, is_approved: bool) -> None:
-        """The first decision stands. A signal handler may call this: unlike an Event, a SimpleQueue is reentrant."""
-        self._decisions.append(is_approved)
+    def decide(self, decision: Decision) -> None:
+        """Have the switch keep the new version, or go back. The first decision stands.
+
+        A signal handler may call this: unlike an Event, a SimpleQueue is reentrant.
+        """
+        if self._decision is Decision.PENDING:
+            self._decision = decision
         self._wakeups.put(None)
 
-    @property
-    def _is_approved(self) -> bool:
-        return self._decisions[:1] == [True]
-
-    @property
-    def _is_cancelled(self) -> bool:
-        return self._decisions[:1] == [False]
-
     def run(self) -> None:
-        with self._context.deploys.site() as site, self._forwarding_decision(site):
+        with self._context.deploys.site() as number, self._forwarding_decision(number):
             try:
-                while self.exit_code is None:
-                    self._step(site)
+                while not self.has_ended:
+                    self._exchange(number)
             except CtlError as error:
                 self._print(str(error))
 
-    def _step(self, site: int) -> None:
-        answer = self._context.deploys.request(lambda: self._report(site), self._print, self._context.judging.wait_s)
-        self._state, self._aftermath, self._has_failed = answer.state, answer.aftermath, False
-        with self._renewing(site):
+    def _exchange(self, number: int) -> None:
+        """Send one report, and execute the commands of its answer. `number` is the site's on the connection."""
+        answer = self._context.deploys.request(lambda: self._report(number), self._print, self._context.judging.wait_s)
+        self._state = answer.state
+        self.aftermath = answer.aftermath
+        self._has_command_failed = False
+        with self._renewing(number):
             for command in answer.commands:
                 try:
                     self._execute(command)
                 except FAILURES as error:
                     self._print(describe_error(error))
-                    self._has_failed = True
+                    self._has_command_failed = True
         self.exit_code = answer.exit_code
 
     def _await_news(self) -> None:
-        if not self._decisions:
+        """Wait for a decision or `ask_again`, but not so long that the balancers take the deploy for abandoned."""
+        if self._decision is Decision.PENDING:
             self._has_news.wait(RENEW_S - 0.5)
             self._has_news.clear()
 
@@ -116,14 +134,14 @@ class SiteSwitch(threading.Thread):
         print_message(f"{self.name}: {text}")
 
     @contextlib.contextmanager
-    def _forwarding_decision(self, site: int) -> Iterator[None]:
-        """The switch back waits for nothing that this thread does, since a cancelled job is killed within seconds."""
+    def _forwarding_decision(self, number: int) -> Iterator[None]:
+        """Send a cancellation at once, whatever this thread is doing, since a cancelled job is soon killed."""
 
         def forward() -> None:
             self._wakeups.get()
             self._has_news.set()
-            if self._is_cancelled:
-                self._context.deploys.send(Cancel(site, self._state))
+            if self._decision is Decision.CANCELLED:
+                self._context.deploys.send(Cancel(number, self._state))
 
         forwarder = threading.Thread(target=forward, daemon=True)
         forwarder.start()
@@ -134,13 +152,13 @@ class SiteSwitch(threading.Thread):
             forwarder.join()
 
     @contextlib.contextmanager
-    def _renewing(self, site: int) -> Iterator[None]:
+    def _renewing(self, number: int) -> Iterator[None]:
         """Keep the deploy alive on the balancers, while an engine takes its time."""
         is_done = threading.Event()
 
         def renew() -> None:
             while not is_done.wait(RENEW_S):
-                self._context.deploys.send(Renew(site, self._state))
+                self._context.deploys.send(Renew(number, self._state))
 
         renewer = threading.Thread(target=renew, daemon=True)
         renewer.start()
@@ -150,20 +168,31 @@ class SiteSwitch(threading.Thread):
             is_done.set()
             renewer.join()
 
-    def _report(self, site: int) -> Report:
-        with self._renewing(site), self._context.listing:
-            listed = in_parallel(self._containers_on, self._context.hosts)
-        reported, lost = list[protocol.Container](), set[int]()
-        for number, containers in enumerate(listed):
+    def _report(self, number: int) -> Report:
+        with self._renewing(number), self._context.listing:
+            listings = in_parallel(self._containers_on, self._context.hosts)
+        listed: list[Container] = []
+        reported = []
+        lost_hosts = set()
+        for host_number, containers in enumerate(listings):
             if containers is None:
-                lost.add(number)
-            else:
-                reported += (_described(number, container) for container in containers if self._is_reported(container))
-        start_s = self._context.start_limit_s(container for containers in listed for container in containers or ())
-        engines = Engines(tuple(reported), frozenset(lost), self._has_failed, self._is_cancelled, self._is_approved)
-        return Report(site, self._state, replace(self._request, start_s=start_s), engines)
+                lost_hosts.add(host_number)
+                continue
+            listed += containers
+            relevant = filter(self._is_reported, containers)
+            reported += [_to_protocol(host_number, container) for container in relevant]
+        engines = Engines(
+            containers=tuple(reported),
+            lost_hosts=frozenset(lost_hosts),
+            has_failed=self._has_command_failed,
+            is_interrupted=self._decision is Decision.CANCELLED,
+            is_approved=self._decision is Decision.APPROVED,
+        )
+        request = replace(self._request, start_s=self._context.start_limit_s(listed))
+        return Report(number, self._state, request, engines)
 
     def _containers_on(self, host: Host) -> list[Container] | None:
+        """Return the site's containers on a host; None if the host does not respond."""
         try:
             containers = host.containers(self._context.project, self.name)
             if self._is_holding:
@@ -176,27 +205,27 @@ class SiteSwitch(threading.Thread):
     def _is_reported(self, container: Container) -> bool:
         if self._is_holding and container.id in self._seen_running:  # an old one may end again after the undo
             return True
-        return container.is_running or (self._replacement is not None and self._replacement.involves(container))
+        return container.is_running or (self._site is not None and self._site.involves(container))
 
     def _execute(self, command: Command) -> None:
-        """MIGRATE and KEEP ask for nothing here: the release has run the migrations, and keeps a history."""
+        """Execute a balancer's command. MIGRATE and KEEP need nothing: the release migrates, and keeps a history."""
         hosts = self._context.hosts
         match command.verb:
-            case Verb.START if self._replacement and self._request.stops_first:
-                self._is_holding = self._replacement.has_old
-                self._replacement.swap()
-            case Verb.START if self._replacement:
-                self._replacement.start()
-            case Verb.ADMIT if self._replacement and not self._is_admitted:
-                self._replacement.admit()
+            case Verb.START if self._site:
+                if self._request.stops_first:
+                    self._is_holding = self._site.has_old
+                    self._site.stop_old()
+                self._site.start_new()
+            case Verb.ADMIT if self._site and not self._is_admitted:
+                self._site.admit()
                 self._is_admitted = True
             case Verb.SWITCHED:
                 self.is_serving = True
             case Verb.PASSED:
                 self.is_serving = self.has_passed = True
                 self._await_news()
-            case Verb.RESTORE if self._replacement:
-                self._replacement.revert()
+            case Verb.RESTORE if self._site:
+                self._site.revert()
             case Verb.LOGS:
                 for container in command.containers:
                     host = hosts[container.host]
@@ -205,8 +234,8 @@ class SiteSwitch(threading.Thread):
                 in_parallel(lambda gone: hosts[gone.host].remove(gone.id), command.containers)
 
 
-def _described(host: int, container: Container) -> protocol.Container:
-    """Members are found by id, so no address is needed."""
+def _to_protocol(host: int, container: Container) -> protocol.Container:
+    """Return a container as a report has it. Members are found by id, so no address is needed."""
     return protocol.Container(
         host=host,
         id=container.id[: protocol.ID_LENGTH],

@@ -24,6 +24,8 @@ from rosterd_ctl.state.history import History
 
 
 class Action(Enum):
+    """What a step does to its service, in the words of the printed plan."""
+
     START = "start"
     RESUME = "start its stopped container"
     RESTART = "restart its container"
@@ -38,6 +40,8 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
+    """One service's part of a plan. An operation of `apply.operations` carries it out."""
+
     action: Action
     service: Service
     replicas: Mapping[str, int]
@@ -46,6 +50,22 @@ class Step:
     """The changed apps behind this site, in their order. They are replaced while its requests are held."""
     proxies: tuple[str, ...] = ()
     """The services that must find its new address. An app's own site is not among them."""
+
+    @property
+    def parts(self) -> tuple[Step, ...]:
+        """The steps of its apps and then itself, in the order in which they start."""
+        return (*self.apps, self)
+
+    @property
+    def needs(self) -> set[str]:
+        """The services that have to be ready before it or its apps start."""
+        needed: set[str] = set()
+        for part in self.parts:
+            needed.update(part.service.needs)
+        return needed
+
+    def uses(self, service: str) -> bool:
+        return any(part.service.uses(service) for part in self.parts)
 
     @property
     def stop_first_reason(self) -> str:

@@ -11,26 +11,34 @@ from rosterd_ctl.state.history import History
 
 
 def drops_protection(plan: Plan, history: History) -> bool:
-    """Such a release runs only if it has passed: a site is better down than open."""
+    """Return whether a release opens a site to more clients. If it has failed, the site is better down than open."""
     for service in plan.created:
-        hosts = plan.definitions.placement.hosts[service.name]
-        before = [container.labels for host in hosts for container in host.present(service.name)]
+        earlier_labels = []
+        for host in plan.definitions.placement.hosts[service.name]:
+            earlier_labels += [container.labels for container in host.present(service.name)]
         if released := history.services.get(service.name):
-            before.append(released.labels)
-        if any(loss for labels in before for loss in lost_protections(labels, service.labels)):
-            return True
+            earlier_labels.append(released.labels)
+        for labels in earlier_labels:
+            if any(lost_protections(labels, service.labels)):
+                return True
     return False
 
 
-def roll_forward_steps(plan: Plan, sites: Collection[str]) -> list[Step]:
-    """Return the steps of these sites and of the workers. A worker of another site's image stays with that site."""
-    of_sites = [step for step in plan.steps if step.service.kind is Kind.SITE]
-    going = [step for step in of_sites if step.service.name in sites]
-    staying = _images_of(of_sites) - _images_of(going)
-    workers = (step for step in plan.steps if step.service.kind is Kind.WORKER)
-    going += (step for step in workers if step.service.image.fingerprint not in staying)
-    return [step for step in plan.steps if step in going]
+def roll_forward_services(plan: Plan, sites: Collection[str]) -> tuple[str, ...]:
+    """Return these sites, their apps and the workers. A worker with another site's image stays with that site."""
+    site_steps = [step for step in plan.steps if step.service.kind is Kind.SITE]
+    forward_steps = [step for step in site_steps if step.service.name in sites]
+    staying_images = _images(site_steps) - _images(forward_steps)
+    services = []
+    for step in plan.steps:
+        is_free_worker = step.service.kind is Kind.WORKER and step.service.image.fingerprint not in staying_images
+        if step in forward_steps or is_free_worker:
+            services += [part.service.name for part in step.parts]
+    return tuple(services)
 
 
-def _images_of(steps: Collection[Step]) -> set[str]:
-    return {part.service.image.fingerprint for step in steps for part in (*step.apps, step)}
+def _images(steps: Collection[Step]) -> set[str]:
+    fingerprints: set[str] = set()
+    for step in steps:
+        fingerprints.update(part.service.image.fingerprint for part in step.parts)
+    return fingerprints

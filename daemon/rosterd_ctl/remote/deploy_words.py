@@ -23,7 +23,7 @@ WRONG_USAGE: Final = 2
 _STEPS_ON_TRIAL: Final = ("await", "try", "arm", "warm", "switch", "watch", "passed")
 _PHASE_UNDONE: Final = 5
 _SUMMARIES: Final = ("done:", "failed: no container", "failed: the new", "failed: some new", "failed, but the new")
-"""These lines are not shown, since the release tells its outcome after a last look."""
+"""These lines are not shown, since the release prints its outcome after its verification."""
 
 
 class NoAnswer(CtlError):
@@ -36,8 +36,8 @@ class Words:
         self._switched_back: set[int] = set()
 
     def request(self, report: Report, show: Callable[[str], None]) -> Answer:
-        start = [f"--state={report.state}"] if report.state else _of_request(report.request)
-        exit_code, output, errors = self._engine.execute(BALANCER, [*STEP, *start, *_of_engines(report.engines)])
+        start = [f"--state={report.state}"] if report.state else _request_arguments(report.request)
+        exit_code, output, errors = self._engine.execute(BALANCER, [*STEP, *start, *_engine_arguments(report.engines)])
         if exit_code == WRONG_USAGE:
             raise CtlError(errors.strip())
         if exit_code != 0:
@@ -49,7 +49,7 @@ class Words:
             text = line.removeprefix("rosterd-deploy: ")
             if not text.startswith(_SUMMARIES):
                 show(text)
-        return _answer_in(output, report)
+        return _parse_answer(output, report)
 
     def send(self, message: Renew | Cancel) -> None:
         state = message.state
@@ -68,7 +68,7 @@ def _undone(state: str) -> str:
     return urlsafe_b64encode(json.dumps(fields).encode()).decode()
 
 
-def _of_request(request: Request) -> Iterator[str]:
+def _request_arguments(request: Request) -> Iterator[str]:
     judging = request.judging
     yield from ("--of-project", f"--name={quote(request.name)}", f"--owner={quote(request.owner)}")
     yield from (f"--host={quote(host)}" for host in request.hosts)
@@ -88,7 +88,7 @@ def _of_request(request: Request) -> Iterator[str]:
     yield from filter(flags.get, flags)
 
 
-def _of_engines(engines: Engines) -> Iterator[str]:
+def _engine_arguments(engines: Engines) -> Iterator[str]:
     flags = {"--failed": engines.has_failed, "--approved": engines.is_approved, "--interrupted": engines.is_interrupted}
     yield from filter(flags.get, flags)
     yield from (f"{host},lost" for host in engines.lost_hosts)
@@ -98,7 +98,7 @@ def _of_engines(engines: Engines) -> Iterator[str]:
         yield ",".join((str(container.host), container.id, container.name, "", *state, "", *labels))
 
 
-def _answer_in(output: str, report: Report) -> Answer:
+def _parse_answer(output: str, report: Report) -> Answer:
     state, commands, exit_code = report.state, [], None
     for line in output.splitlines():
         match line.split():

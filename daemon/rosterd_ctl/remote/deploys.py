@@ -6,7 +6,6 @@ import contextlib
 import itertools
 import queue
 import threading
-import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -16,6 +15,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
 from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import BALANCER, Host
+from rosterd_ctl.waiting import wait_until
 from rosterd_node.deploy_protocol import (
     UNKNOWN_VERSION,
     VERSION,
@@ -33,7 +33,7 @@ RETRY_S: Final = 1.0
 
 
 class Deploys:
-    """The deploys of all sites of a run. They share a connection, since sshd may allow only ten."""
+    """The deploys of all sites of a release. They share a connection, since sshd may allow only ten."""
 
     def __init__(self, balancer: Host) -> None:
         self._balancer = balancer
@@ -44,7 +44,7 @@ class Deploys:
 
     @contextlib.contextmanager
     def started_early(self) -> Iterator[None]:
-        """The process on the balancer takes a second to start. It does nothing until the first report."""
+        """Start the process on the balancer now, since that takes a second. It does nothing until the first report."""
         self._open()
         try:
             yield
@@ -65,27 +65,35 @@ class Deploys:
             self._close_if_unused()
 
     def request(self, report: Callable[[], Report], show: Callable[[str], None], patience_s: float) -> Answer:
-        """The balancer may be restarting, so it gets new reports for a while. Raises CtlError."""
-        give_up_at, name = None, self._balancer.name
-        while True:
+        """Send a report, and return its answer. Raises CtlError.
+
+        The balancer may be restarting. So after a first failure, it gets a new report each second for `patience_s`.
+        """
+        name = self._balancer.name
+        answers: list[Answer] = []
+        failures: list[Exception] = []
+
+        def is_answered() -> bool:
             try:
-                return self._ask_once(report(), show)
+                answers.append(self._request_once(report(), show))
             except (NoAnswer, APIError) as error:
-                give_up_at = give_up_at or time.monotonic() + patience_s
-                if time.monotonic() >= give_up_at:
-                    raise CtlError(f"the balancer on {name} does not take part: {describe_error(error)}") from None
+                failures.append(error)
             except CtlError as error:
                 raise CtlError(f"the balancer on {name} does not take part: {error}") from None
             except FAILURES:
                 raise CtlError(f"the connection to the balancer on {name} is lost") from None
-            time.sleep(RETRY_S)
+            return bool(answers)
+
+        if is_answered() or wait_until(is_answered, limit_s=patience_s, poll_s=RETRY_S):
+            return answers[0]
+        raise CtlError(f"the balancer on {name} does not take part: {describe_error(failures[-1])}")
 
     def send(self, message: Renew | Cancel) -> None:
-        """If the message is lost, the next report has the same effect."""
+        """Send a message that has no answer."""
         with ignore_failure("the next report has the same effect"):
             self._open().send(message)
 
-    def _ask_once(self, report: Report, show: Callable[[str], None]) -> Answer:
+    def _request_once(self, report: Report, show: Callable[[str], None]) -> Answer:
         channel = self._open()
         try:
             return channel.request(report, show)

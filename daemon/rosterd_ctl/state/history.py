@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Project, Service
+from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import Container, HostState
 
 RESTORABLE: Final = 5
@@ -57,6 +57,11 @@ class Release:
     @property
     def services(self) -> Mapping[str, Service]:
         return self.project.services if self.project else {}
+
+    @property
+    def replaced_sites(self) -> list[str]:
+        """Needs the definitions, which a release has at least until it ends."""
+        return [name for name in self.replaced if self.services[name].kind is Kind.SITE]
 
     @property
     def is_live(self) -> bool:

@@ -102,6 +102,10 @@ class Ledger:
         known = {replica.id for replica in (*self.replicas, *self.retired)}
         return replace(self, replicas=(*self.replicas, *(replica for replica in replicas if replica.id not in known)))
 
+    def with_failures(self, failures: Iterable[str]) -> Ledger:
+        """Record why the last release has failed, although it is the one to run."""
+        return replace(self, attempt=replace(self.attempt, failures=tuple(failures)))
+
     def with_retired(self, losers: Iterable[Replica]) -> Ledger:
         retired = {replica.id: replica for replica in (*self.retired, *losers)}
         replicas = tuple(replica for replica in self.replicas if replica.id not in retired)

@@ -1,0 +1,158 @@
+"""What the rollout can ask of an operation, and what it gives each one to work with."""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from rosterd_ctl.apply.context import ApplyContext
+from rosterd_ctl.apply.operations.containers import ServiceContainers
+from rosterd_ctl.apply.verify import STEADY_S
+from rosterd_ctl.console import print_message
+from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning.plan import Step
+from rosterd_ctl.project.model import Document
+from rosterd_ctl.state.ledger import Replica
+from rosterd_ctl.state.records import Records
+from rosterd_ctl.waiting import wait_until
+
+REMIND_S: Final = 15.0
+
+
+class SiteFailed(CtlError):
+    """A site's switch has ended without the rollout's decision, or an app behind it has died."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """What the operations of one release share."""
+
+    context: ApplyContext
+    records: Records
+    documents: Mapping[str, Document]
+    """The Compose file of each host."""
+    check_sites: Callable[[], None]
+    """Raises SiteFailed. Every wait calls it, since a site is watched while the later operations are applied."""
+
+    def wait_for(self, is_done: Callable[[], bool]) -> None:
+        """Wait without a limit, for something that prints its own progress. Raises SiteFailed."""
+
+        def poll() -> bool:
+            if is_done():
+                return True
+            self.check_sites()
+            return False
+
+        wait_until(poll, limit_s=None)
+
+    def await_ready(self, containers: ServiceContainers) -> None:
+        """Wait until a service's new containers have passed their HEALTHCHECK. Raises CtlError."""
+        self._await_health(containers, containers.is_ready, self.start_limit_s(containers))
+
+    def await_steady(self, containers: ServiceContainers) -> None:
+        """Wait until they have also run long enough not to have died at their start. Raises CtlError."""
+        if not containers.is_steady():
+            print_message(f"{containers.name}: watching its first {STEADY_S:g} s")
+        self._await_health(containers, containers.is_steady, self.start_limit_s(containers) + STEADY_S)
+
+    def start_limit_s(self, containers: ServiceContainers) -> float:
+        return self.context.start_limit_s(container for _, container in containers.inspect_new())
+
+    def _await_health(self, containers: ServiceContainers, is_done: Callable[[], bool], limit_s: float) -> None:
+        awaited = f"the HEALTHCHECK of {containers.name}"
+        began_at = reminded_at = time.monotonic()
+
+        def poll() -> bool:
+            nonlocal reminded_at
+            if is_done():
+                return True
+            self.check_sites()
+            now = time.monotonic()
+            if now >= reminded_at + REMIND_S:
+                print_message(f"waiting for {awaited} ({now - began_at:.0f} s)")
+                reminded_at = now
+            return False
+
+        if not wait_until(poll, limit_s=limit_s):
+            raise containers.timeout(awaited, limit_s)
+
+
+class Operation(ABC):
+    """One step of a plan. The rollout applies each in turn, and then commits them all or reverts them all."""
+
+    def __init__(self, trial: Trial, step: Step) -> None:
+        self._trial = trial
+        self.step = step
+        self.name = step.service.name
+        self.containers = ServiceContainers(trial.context.project, step, trial.records.locks)
+
+    def describe(self) -> str:
+        """Return the line that announces the operation."""
+        return f"{self.name}: {self.step.action.value}"
+
+    @abstractmethod
+    def apply(self) -> None:
+        """Start the new version. The old containers stay, so that `revert` can return to them."""
+
+    @abstractmethod
+    def revert(self) -> None:
+        """Take back what `apply` has done, however far it has got. The convergence mends whatever is left."""
+
+    @abstractmethod
+    def commit(self) -> None:
+        """Let the new version stand, even if this command dies. The convergence removes the old containers."""
+
+    # --- what differs between the kinds ----------------------------------------------------------------------------
+
+    @property
+    def parts(self) -> Sequence[ServiceContainers]:
+        """The services that it replaces, in the order in which they start."""
+        return [self.containers]
+
+    @property
+    def watched(self) -> Sequence[ServiceContainers]:
+        """The parts that have to stay up, and that no balancer judges."""
+        return self.parts
+
+    @property
+    def follows_sites(self) -> bool:
+        """True if it is applied only once the earlier sites have passed."""
+        return False
+
+    @property
+    def is_optional(self) -> bool:
+        """True if the release goes on without it when it fails."""
+        return False
+
+    @property
+    def is_permanent(self) -> bool:
+        """True once the undo of the release would leave it as it is."""
+        return False
+
+    # --- how the new containers fare -------------------------------------------------------------------------------
+
+    def await_ready(self, services: Collection[str]) -> None:
+        """Wait for the watched parts that are among these services. Raises CtlError."""
+        for part in self.watched:
+            if part.name in services:
+                self._trial.await_ready(part)
+
+    def await_steady(self) -> None:
+        """Wait until each watched part has outlived its start. Raises CtlError."""
+        for part in self.watched:
+            self._trial.await_steady(part)
+
+    def require_alive(self) -> None:
+        """Raise CtlError if a watched part has died."""
+        for part in self.watched:
+            part.is_ready()
+
+    def _record_new(self) -> None:
+        """Store the new containers before they start, so that they can be retired if their host is lost."""
+        replicas = []
+        for part in self.parts:
+            replicas += [Replica.of(host.name, container) for host, container in part.inspect_new()]
+        self._trial.records.add_replicas(replicas)
