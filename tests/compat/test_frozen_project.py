@@ -11,6 +11,7 @@ import pytest
 
 from rosterd_ctl.planning.plan import Action, Request, make_plan
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.sources import Sources
@@ -109,7 +110,8 @@ def test_changed_file_replaces_only_its_site(checkout, engines, states, history)
 
 
 def test_rollback_restores_the_image_and_the_files_and_leaves_the_data(states, history):
-    target, project = history.rollback_target(None)
+    found = rollback_target(history, None)
+    target, project = found.release, found.project
     plan = make_plan(Request(project, list(HOSTS), is_rollback=True, runs_migrations=False), states, history)
     assert target.number == 2
     assert steps_of(plan) == [("web", Action.SWITCH, {"web1": 1, "web2": 1}), ("worker", Action.REPLACE, {"web1": 1})]

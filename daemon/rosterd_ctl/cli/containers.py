@@ -8,16 +8,17 @@ from typing import Any, Final
 
 import click
 
-from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name
-from rosterd_ctl.commands import exec_and_run
-from rosterd_ctl.commands.ps import show_containers
+from rosterd_ctl.cli import declaration
+from rosterd_ctl.cli.declaration import current_session
+from rosterd_ctl.cli.options import Command
+from rosterd_ctl.commands import exec as exec_command
+from rosterd_ctl.commands import ps as ps_command
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.checkout import Checkout
 
 _COMMAND_IS_THE_REST: Final = {"allow_interspersed_args": False}
 
 
-def _of_call(command: Command) -> Command:
+def _call_options(command: Command) -> Command:
     options = [
         click.option("-d", "--detach", is_flag=True, help="Leave the command running, and return"),
         click.option("-e", "--env", "variables", metavar="NAME[=VALUE]", multiple=True, help="Set a variable"),
@@ -39,20 +40,22 @@ def _call(
     variables: Sequence[str],
     no_tty: bool,
     tty: bool,
-    **of_docker: str | bool | None,
-) -> exec_and_run.Call:
+    **docker_options: str | bool | None,
+) -> exec_command.Call:
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
     if tty and not has_terminal:
         raise Refused("-t needs a terminal as input and as output: leave -t out")
     options = [f"--env={variable}" for variable in variables]
-    options += (f"--{name}" if value is True else f"--{name}={value}" for name, value in of_docker.items() if value)
+    options += (
+        f"--{name}" if value is True else f"--{name}={value}" for name, value in docker_options.items() if value
+    )
     if command and command[0] == "--":
         command = command[1:]
-    return exec_and_run.Call(service, command, options, has_terminal, chosen_project().hosts)
+    return exec_command.Call(service, command, options, has_terminal)
 
 
-@click.command(params=project_options("-f", "--file"))
+@declaration.command(ps_command.NEEDS)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @click.option("-a", "--all", is_flag=True, expose_value=False, help="List stopped containers too, as always")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON")
@@ -62,14 +65,16 @@ def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
 
     The exit code is 1 if a host does not respond.
     """
-    if not show_containers(Checkout(chosen_project()).kept_targets(), services, as_json=as_json or form == "json"):
+    with current_session() as session:
+        is_whole = ps_command.show_containers(session, services, as_json=as_json or form == "json")
+    if not is_whole:
         sys.exit(1)
 
 
-@click.command("exec", params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
+@declaration.command(exec_command.NEEDS, "exec", context_settings=_COMMAND_IS_THE_REST)
 @click.argument("service")
 @click.argument("command", nargs=-1, required=True)
-@_of_call
+@_call_options
 @click.option("--privileged", is_flag=True, help="Give the command extended privileges")
 @click.option("--index", type=click.IntRange(1), metavar="N", help="Take the Nth running container of `ps SERVICE`")
 def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
@@ -77,14 +82,14 @@ def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
 
     Options go before SERVICE. The exit code is the command's.
     """
-    refuse_empty_name()
-    sys.exit(exec_and_run.execute(Checkout(chosen_project()).kept_targets(), _call(**call), index))
+    with current_session() as session:
+        sys.exit(exec_command.execute(session, _call(**call), index))
 
 
-@click.command(params=project_options("-f", "--file"), context_settings=_COMMAND_IS_THE_REST)
+@declaration.command(exec_command.NEEDS, context_settings=_COMMAND_IS_THE_REST)
 @click.argument("service")
 @click.argument("command", nargs=-1)
-@_of_call
+@_call_options
 @click.option("--entrypoint", metavar="COMMAND", help="Replace the image's entrypoint")
 @click.option("--rm", is_flag=True, expose_value=False, help="Remove the container at its end, as always")
 @click.option("--no-deps", is_flag=True, expose_value=False, help="Start no other service, as always")
@@ -93,5 +98,5 @@ def run(*, entrypoint: str | None, **call: Any) -> None:  # noqa: ANN401
 
     The container gets no visitors. Options go before SERVICE. The exit code is the command's.
     """
-    refuse_empty_name()
-    sys.exit(exec_and_run.run(Checkout(chosen_project()).kept_targets(), _call(**call), entrypoint))
+    with current_session() as session:
+        sys.exit(exec_command.run(session, _call(**call), entrypoint))

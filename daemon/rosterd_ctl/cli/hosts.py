@@ -7,13 +7,14 @@ from pathlib import Path
 
 import click
 
-from rosterd_ctl.cli.options import chosen_project, project_options, yes_option
-from rosterd_ctl.cluster import setup as cluster
-from rosterd_ctl.commands.passwd import set_password
-from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.cli.declaration import command, current_session
+from rosterd_ctl.cli.options import yes_option
+from rosterd_ctl.commands import passwd as passwd_command
+from rosterd_ctl.commands import setup as setup_command
+from rosterd_ctl.commands.session import Options
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(setup_command.NEEDS)
 @yes_option
 @click.option(
     "--open",
@@ -29,10 +30,11 @@ def setup(*, yes: bool, opened: Sequence[str], rebuild: bool, dry_run: bool) -> 
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
     """
-    cluster.setup(Checkout(chosen_project()), yes=yes, opened=opened, rebuild=rebuild, dry_run=dry_run)
+    with current_session(Options(yes, dry_run)) as session:
+        setup_command.set_up(session, opened=opened, rebuild=rebuild)
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(passwd_command.NEEDS)
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @click.argument("user")
 @yes_option
@@ -41,4 +43,5 @@ def passwd(*, file: Path, user: str, yes: bool) -> None:
 
     FILE is in the folder rosterd/, such as rosterd/users.
     """
-    set_password(Checkout(chosen_project()), file, user, yes=yes)
+    with current_session(Options(yes)) as session:
+        passwd_command.set_password(session, file, user)

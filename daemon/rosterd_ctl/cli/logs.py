@@ -10,11 +10,10 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.cli.options import chosen_project, project_options
+from rosterd_ctl.cli.declaration import command, current_session
 from rosterd_ctl.commands.logs.choice import Choice
-from rosterd_ctl.commands.logs.show import OWN_CONTAINERS, show_logs
+from rosterd_ctl.commands.logs.show import NEEDS, OWN_CONTAINERS, show_logs
 from rosterd_ctl.commands.logs.times import parse_timestamp
-from rosterd_ctl.project.checkout import Checkout
 
 DEFAULT_TAIL: Final = 100
 
@@ -33,7 +32,7 @@ def _tail(text: str | None, choice: Choice) -> int | None:
     return int(text)
 
 
-@click.command(params=project_options("--file"))
+@command(NEEDS, file_flags=["--file"])
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @click.option("-f", "--follow", is_flag=True, help="Go on printing new lines, also of new containers")
 @click.option("-n", "--tail", metavar="LINES", help="Last lines of each container: a number, or all")
@@ -64,5 +63,5 @@ def logs(  # noqa: PLR0913  one for each option
         raise click.UsageError(f"{min(own)} is part of no release: use --since instead of --release")
     choice = Choice(services, since=since or "", until=until or "", release=release)
     choice = replace(choice, tail=_tail(tail, choice))
-    with contextlib.suppress(KeyboardInterrupt):
-        show_logs(Checkout(chosen_project()).kept_targets(), choice, follow=follow, timestamps=timestamps)
+    with contextlib.suppress(KeyboardInterrupt), current_session() as session:
+        show_logs(session, choice, follow=follow, timestamps=timestamps)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import click
 
-from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import Invocation, set_invocation
 from rosterd_ctl.project.checkout import Selection
 
@@ -18,7 +17,7 @@ yes_option = click.option("--yes", is_flag=True, help="Agree to all questions")
 
 
 def project_options(*file_flags: str) -> list[click.Option]:
-    """They may stand before the command, as for Compose, or after it."""
+    """Return the common options. They may stand before the command, as for Compose, or after it."""
 
     def note(context: click.Context, option: click.Parameter, value: str | tuple[object, ...] | None) -> None:
         chosen = context.meta.setdefault(__name__, {})
@@ -38,14 +37,13 @@ def project_options(*file_flags: str) -> list[click.Option]:
     ]
 
 
-def refuse_empty_name() -> None:
-    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's clean-up must never reach."""
-    if click.get_current_context().meta.get(__name__, {}).get("name") == "":
-        raise Refused("the name after -p is empty: give the project's name, or leave -p out")
+def has_empty_name() -> bool:
+    """Return whether -p was given with an empty name, as from an unset variable."""
+    return bool(click.get_current_context().meta.get(__name__, {}).get("name") == "")
 
 
 def chosen_project() -> Selection:
-    """From here on, each advised command has the same options."""
+    """Return the values of the common options. From here on, each advised command repeats them."""
     context = click.get_current_context()
     selection = Selection(**context.meta.get(__name__, {}))
     options = ["-p", selection.name] if selection.name else []

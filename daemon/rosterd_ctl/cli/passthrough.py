@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import sys
 from collections.abc import Callable, Sequence
@@ -12,15 +11,10 @@ from typing import Final
 import click
 
 from rosterd_ctl.cli import borrowed_help
-from rosterd_ctl.cli.options import chosen_project, project_options
-from rosterd_ctl.cluster.script import run_script
-from rosterd_ctl.commands.passthrough import calls, recordings, status
-from rosterd_ctl.console import print_message
-from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.project.checkout import Checkout, Targets
-from rosterd_ctl.remote.engine import connect
-from rosterd_ctl.remote.hosts import find_balancer, reachable
+from rosterd_ctl.cli.declaration import DeclaredCommand, current_session
+from rosterd_ctl.cli.options import project_options
+from rosterd_ctl.commands.needs import Needs
+from rosterd_ctl.commands.passthrough import balancer, host, status
 
 BALANCER_COMMANDS: Final = {
     "status": "Show the sites, their containers, and all problems.",
@@ -61,59 +55,34 @@ def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) 
         click.echo(borrowed_help.balancer_help(click.get_current_context(), arguments))
         return
     if name == "status":
-        sys.exit(status.show(_chosen_targets, arguments))
-    with contextlib.ExitStack() as stack:
-        balancer = find_balancer(reachable(_chosen_targets().urls, stack))
-        if name == "record":
-            exit_code = recordings.record(balancer, arguments, save)
-        elif name == "replay":
-            exit_code = recordings.replay(balancer, arguments)
-        else:
-            exit_code = calls.attached(balancer, [name, *arguments])
-    sys.exit(exit_code)
-
-
-def _chosen_targets() -> Targets:
-    """With --on, a command is about that balancer alone."""
-    selection = chosen_project()
-    targets = Checkout(selection).targets()
-    return Targets("", selection.hosts) if selection.hosts else targets
+        sys.exit(status.show(current_session, arguments))
+    with current_session() as session:
+        sys.exit(balancer.run_on_balancer(session, name, arguments, save))
 
 
 def _on_host(name: str, arguments: Sequence[str]) -> None:
     if "--help" in arguments or "-h" in arguments:
         click.echo(borrowed_help.host_help(click.get_current_context()))
         return
-    selection = chosen_project()
-    checkout = Checkout(selection)
-    urls = selection.hosts or checkout.targets().urls
-    if name in ("init", "join", "restore") and "--address" not in arguments:
-        address = checkout.targets().addresses.get(urls[0])
-        if address:
-            arguments = [*arguments, "--address", address]
-    with contextlib.ExitStack() as stack:
-        if len(urls) == 1:
-            engine = stack.enter_context(connect(urls[0]))
-        elif name in ("backup", "token"):
-            engine = find_balancer(reachable(urls, stack)).engine
-        else:
-            raise Refused(f"`{name}` is for one host: name it, as in `rosterctl {name} --on {urls[-1]}`")
-        exit_code = run_script(engine, [name, *arguments], checkout.folder)
-    if name == "restore" and not exit_code:
-        print_message(f"done: the balancer is back; {rosterctl('deploy')} starts each project's containers")
-    sys.exit(exit_code)
+    with current_session() as session:
+        sys.exit(host.run_on_host(session, name, arguments))
 
 
-def _pass_on(name: str, summary: str, run: Callable[[str, Sequence[str]], None]) -> click.Command:
+def _balancer_needs(name: str) -> Needs:
+    return status.NEEDS if name == "status" else balancer.needs_of(name)
+
+
+def _pass_on(name: str, summary: str, needs: Needs, run: Callable[[str, Sequence[str]], None]) -> click.Command:
     """Return a command whose arguments, and whose help, are another program's."""
     file_flags = ("--file",) if name == "events" else ("-f", "--file")  # there, -f follows
     options = project_options(*file_flags)
     if name == "record":
         file = click.Path(dir_okay=False, readable=False, path_type=Path)
         options.insert(0, click.Option(["--save"], type=file, help="Save on this machine, readable by you alone"))
-    return click.Command(
+    return DeclaredCommand(
         name,
         {"ignore_unknown_options": True},
+        needs=needs,
         callback=functools.partial(run, name),
         params=[*options, click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
         help=summary,
@@ -122,6 +91,6 @@ def _pass_on(name: str, summary: str, run: Callable[[str, Sequence[str]], None])
 
 
 COMMANDS: Final = (
-    *(_pass_on(name, summary, _on_balancer) for name, summary in BALANCER_COMMANDS.items()),
-    *(_pass_on(name, summary, _on_host) for name, summary in HOST_COMMANDS.items()),
+    *(_pass_on(name, summary, _balancer_needs(name), _on_balancer) for name, summary in BALANCER_COMMANDS.items()),
+    *(_pass_on(name, summary, host.needs_of(name), _on_host) for name, summary in HOST_COMMANDS.items()),
 )

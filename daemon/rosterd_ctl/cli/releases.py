@@ -8,13 +8,15 @@ from typing import Any
 
 import click
 
-from rosterd_ctl.cli.options import Command, chosen_project, project_options, refuse_empty_name, yes_option
-from rosterd_ctl.commands import releases
-from rosterd_ctl.commands.history import show_history
-from rosterd_ctl.commands.releaser import Options
-from rosterd_ctl.commands.snapshots import restore, show
+from rosterd_ctl.cli.declaration import command, current_session
+from rosterd_ctl.cli.options import Command, yes_option
+from rosterd_ctl.commands import deploy as deploy_command
+from rosterd_ctl.commands import history as history_command
+from rosterd_ctl.commands import restart as restart_command
+from rosterd_ctl.commands import rollback as rollback_command
+from rosterd_ctl.commands import snapshots as snapshots_command
+from rosterd_ctl.commands.session import Options
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.checkout import Checkout
 from rosterd_node.deploy_protocol import Judging
 from rosterd_node.route_syntax import check_path
 
@@ -29,13 +31,13 @@ def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Seq
 _paths = functools.partial(click.option, metavar="PATH", multiple=True, callback=_checked_paths)
 
 
-def _of_other_version(command: Command) -> Command:
+def _other_version_options(function: Command) -> Command:
     closes = _paths("--closes", "closed", help="The new version refuses this path on purpose")
     new_data = click.option("--new-data", is_flag=True, help="Create volumes and folders that are gone anew, and empty")
-    return closes(new_data(command))
+    return closes(new_data(function))
 
 
-def _of_release(command: Command) -> Command:
+def _release_options(function: Command) -> Command:
     seconds = functools.partial(click.option, metavar="SECONDS")
     options = [
         click.option("--dry-run", is_flag=True, help="Print the plan, and change nothing on the hosts"),
@@ -52,14 +54,14 @@ def _of_release(command: Command) -> Command:
         click.option("--skip-balancer", "skipped", metavar="NAME", multiple=True, help="Go on without this balancer"),
     ]
     for option in reversed(options):
-        command = option(command)
-    return command
+        function = option(function)
+    return function
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(deploy_command.NEEDS)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
-@_of_release
-@_of_other_version
+@_release_options
+@_other_version_options
 @click.option("--skip-init", is_flag=True, help="Run no migration")
 @click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
 def deploy(
@@ -75,19 +77,21 @@ def deploy(
 
     It builds, migrates, switches the sites, and replaces the workers. A service with data changes only if it is named.
     """
-    options = Options(Judging(**judging), dry_run, yes, skip_init, new_data)
+    options = Options(yes, dry_run, judging=Judging(**judging))
     if not options.judging.is_rollback:
-        releases.deploy(Checkout(chosen_project()), services, options)
+        with current_session(options) as session:
+            deploy_command.deploy(session, services, skips_migrations=skip_init, allows_new_data=new_data)
     elif services:
         raise Refused("a rollback is for the whole project: name no service")
     else:
-        releases.rollback(Checkout(chosen_project()), None, options)
+        with current_session(options, needs=rollback_command.NEEDS) as session:
+            rollback_command.roll_back(session, None, allows_new_data=new_data)
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(rollback_command.NEEDS)
 @click.argument("number", metavar="[RELEASE]", type=click.IntRange(1), required=False)
-@_of_release
-@_of_other_version
+@_release_options
+@_other_version_options
 def rollback(
     *,
     number: int | None,
@@ -100,13 +104,13 @@ def rollback(
 
     It runs no migration, and leaves the services with data alone.
     """
-    options = Options(Judging(**judging, is_rollback=True), dry_run, yes, allows_new_data=new_data)
-    releases.rollback(Checkout(chosen_project()), number, options)
+    with current_session(Options(yes, dry_run, judging=Judging(**judging, is_rollback=True))) as session:
+        rollback_command.roll_back(session, number, allows_new_data=new_data)
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(restart_command.NEEDS)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
-@_of_release
+@_release_options
 @click.option("--no-deps", is_flag=True, help="Do not restart the services whose depends_on has `restart: true`")
 def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool, **judging: Any) -> None:  # noqa: ANN401
     """Restart the sites and workers, as the kept release has them.
@@ -114,26 +118,26 @@ def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool,
     They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
     it is named, and keeps its container. No migration runs.
     """
-    refuse_empty_name()
-    releases.restart(
-        Checkout(chosen_project()), services, Options(Judging(**judging), dry_run, yes), with_dependents=not no_deps
-    )
+    with current_session(Options(yes, dry_run, judging=Judging(**judging))) as session:
+        restart_command.restart(session, services, with_dependents=not no_deps)
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(history_command.NEEDS)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON")
 def history(*, as_json: bool) -> None:
     """List the project's releases."""
-    show_history(Checkout(chosen_project()).targets(), as_json=as_json)
+    with current_session() as session:
+        history_command.show_history(session, as_json=as_json)
 
 
-@click.command(params=project_options("-f", "--file"))
+@command(snapshots_command.LIST_NEEDS)
 def snapshots() -> None:
     """List the copies of the sites' data that x-rosterd.snapshot has made."""
-    show(Checkout(chosen_project()), chosen_project().hosts)
+    with current_session() as session:
+        snapshots_command.show(session)
 
 
-@click.command("restore-snapshot", params=project_options("-f", "--file"))
+@command(snapshots_command.RESTORE_NEEDS, "restore-snapshot")
 @click.argument("number", metavar="SNAPSHOT", type=click.IntRange(1))
 @yes_option
 @click.option("--no-start", is_flag=True, help="Leave the site stopped, for a rollback")
@@ -142,4 +146,5 @@ def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
 
     It names the snapshot's age, and asks. The replaced data becomes a snapshot too.
     """
-    restore(Checkout(chosen_project()), chosen_project().hosts, number, yes=yes, starts=not no_start)
+    with current_session(Options(yes)) as session:
+        snapshots_command.restore(session, number, starts=not no_start)

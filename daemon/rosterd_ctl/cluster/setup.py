@@ -31,10 +31,15 @@ _FOR_LOCK: Final = "rosterd.invalid/setup:lock"
 
 
 def setup(
-    checkout: Checkout, *, yes: bool, opened: Sequence[str] = (), rebuild: bool = False, dry_run: bool = False
+    checkout: Checkout,
+    targets: Targets,
+    *,
+    yes: bool,
+    opened: Sequence[str] = (),
+    rebuild: bool = False,
+    dry_run: bool = False,
 ) -> None:
     """`opened` are further projects to open after the loss of a balancer."""
-    targets = checkout.targets()
     projects = _projects_to_open(targets, opened)
     files = settings.read_folder(checkout.folder / settings.LOCAL)
     with contextlib.ExitStack() as stack:

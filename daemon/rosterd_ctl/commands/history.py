@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 from collections.abc import Collection
+from typing import Final
 
 import click
 
+from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
-from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import Kind
-from rosterd_ctl.remote.hosts import reachable
 from rosterd_ctl.state.history import Release
-from rosterd_ctl.state.survey import survey
 from rosterd_ctl.transfer.artifacts import tagged_on
 
+NEEDS: Final = Needs(reads=Reads.TARGETS, connects=Connects.ANY, accepts_empty_name=True)
 
-def show_history(targets: Targets, *, as_json: bool) -> None:
-    with contextlib.ExitStack() as stack:
-        hosts = reachable(targets.urls, stack)
-        seen = survey(hosts, targets.project)
-        images = {fingerprint for host in hosts for fingerprint in tagged_on(host.engine, targets.project)}
+
+def show_history(session: Session, *, as_json: bool) -> None:
+    seen = session.survey()
+    images = {fingerprint for host in session.hosts for fingerprint in tagged_on(host.engine, session.project)}
     images.update(fingerprint for state in seen.states for fingerprint in state.fingerprints.values())
     if as_json:
         click.echo(

@@ -2,37 +2,37 @@
 
 from __future__ import annotations
 
-import contextlib
 import sys
 from pathlib import Path
+from typing import Final
 
 import click
 
 from rosterd_ctl.cluster import settings
+from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.project.checkout import Checkout
-from rosterd_ctl.remote.hosts import find_balancer, members
+
+NEEDS: Final = Needs(reads=Reads.TARGETS, connects=Connects.ALL, accepts_empty_name=True)
 
 
-def set_password(checkout: Checkout, file: Path, user: str, *, yes: bool) -> None:
+def set_password(session: Session, file: Path, user: str) -> None:
     """Change a file of `rosterd/`, here and on every balancer."""
-    folder = checkout.folder / settings.LOCAL
+    folder = session.chosen.checkout.folder / settings.LOCAL
     if not file.resolve().is_relative_to(folder.resolve()):
         raise Refused(f"the balancers get only the files in {folder}: name one there, such as {settings.LOCAL}/users")
     name = file.resolve().relative_to(folder.resolve()).as_posix()
-    with contextlib.ExitStack() as stack:
-        hosts = members(checkout.targets().urls, stack)
-        balancers, first = [each for each in hosts if each.settings], find_balancer(hosts)
-        before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
-        confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=yes)
-        if sys.stdin.isatty():
-            password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True).encode()
-        else:
-            password = sys.stdin.buffer.read()
-        after = settings.with_password(first, before, user, password)
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(after)
-        in_parallel(settings.Edit({name: after}, balancers).apply, balancers)
+    balancers, first = [host for host in session.hosts if host.settings], session.balancer
+    before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
+    confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=session.options.yes)
+    if sys.stdin.isatty():
+        password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True).encode()
+    else:
+        password = sys.stdin.buffer.read()
+    after = settings.with_password(first, before, user, password)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(after)
+    in_parallel(settings.Edit({name: after}, balancers).apply, balancers)
     print_message(f"done: set the password of {user} in {file}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 from collections.abc import Collection
 from dataclasses import asdict, dataclass
@@ -10,15 +9,18 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.commands.kept import find_project
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Search
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.planning.one_off import require_known
 from rosterd_ctl.project import units
-from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.project.model import APP
 from rosterd_ctl.remote.running import ONE_OFF, Container
 from rosterd_ctl.state.history import History
 
+NEEDS: Final = Needs(
+    reads=Reads.TARGETS_IF_POSSIBLE, connects=Connects.ANY, search=Search.PLACED, accepts_empty_name=True
+)
 _HEADER: Final = ("NAME", "SERVICE", "HOST", "KIND", "RELEASE", "STATE", "RESTARTS")
 
 
@@ -61,24 +63,19 @@ class Entry:
         return self.name, self.service, self.host, self.kind or "-", str(self.release or "-"), state, str(self.restarts)
 
 
-def show_containers(targets: Targets, services: Collection[str], *, as_json: bool) -> bool:
-    """Return whether the list is whole, which needs every host."""
-    with contextlib.ExitStack() as stack:
-        hosts, seen = find_project(targets, stack)
-        entries = [
-            Entry.of(container, host.name, seen.history)
-            for host in hosts
-            for container in host.all_containers(targets.project)
-        ]
+def show_containers(session: Session, services: Collection[str], *, as_json: bool) -> bool:
+    """Print the containers of these services, or of all. Return whether the list is whole, which needs every host."""
+    seen = session.survey()
+    entries: list[Entry] = []
+    for host in session.hosts:
+        entries += (Entry.of(container, host.name, seen.history) for container in host.all_containers(session.project))
     for service in services:
         require_known(service, {*seen.history.services, *(entry.service for entry in entries)})
     entries = [entry for entry in entries if not services or entry.service in services]
     entries.sort(key=lambda entry: (entry.service, entry.host, entry.name))
-    unreachable = set(targets.urls) - {host.url for host in hosts}
-    names = {host.name for host in hosts}
-    unreachable.update(url for name, url in seen.history.layout.urls.items() if name not in names)
+    unreachable = sorted(session.found.unreached)
     if as_json:
-        fields = {"containers": [asdict(entry) for entry in entries], "unreachable": sorted(unreachable)}
+        fields = {"containers": [asdict(entry) for entry in entries], "unreachable": unreachable}
         click.echo(json.dumps(fields, indent=2))
     else:
         print_table([_HEADER, *(entry.row for entry in entries)])

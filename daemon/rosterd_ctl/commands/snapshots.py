@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
 from rosterd_ctl.apply import snapshot
+from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import confirm, ignore_interrupts, print_message, print_table
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import snapshot_checks
-from rosterd_ctl.project.checkout import Checkout
-from rosterd_ctl.remote.hosts import Host, members, reachable
-from rosterd_ctl.remote.lock import Lock, locked
+from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import PROJECT, Container
 from rosterd_node.lock import snapshots
 from rosterd_node.lock.snapshots import Copy, Label
 from rosterd_node.lock.swap import Swap
 
+LIST_NEEDS: Final = Needs(
+    reads=Reads.TARGETS, connects=Connects.ANY, on_replaces_all_hosts=True, accepts_empty_name=True
+)
+RESTORE_NEEDS: Final = Needs(
+    reads=Reads.TARGETS, connects=Connects.ALL, on_replaces_all_hosts=True, accepts_empty_name=True
+)
 _REASONS: Final = {
     snapshots.BEFORE_RELEASE: "before a release",
     snapshots.OF_FAILED_RELEASE: "after a failed release",
@@ -27,11 +32,10 @@ _REASONS: Final = {
 }
 
 
-def show(checkout: Checkout, urls: Sequence[str]) -> None:
-    targets = checkout.targets()
+def show(session: Session) -> None:
     rows = [("SNAPSHOT", "HOST", "SITE", "AGE", "SIZE", "DATA OF", "TAKEN")]
-    with contextlib.ExitStack() as stack:
-        for lock in _locks(reachable(urls or targets.urls, stack), targets.project, checkout.person(), stack):
+    with session.locked() as locks:
+        for lock in locks:
             now = lock.host.engine.now()
             for copy in lock.list_snapshots():
                 facts = _age(now - copy.taken_at), snapshots.megabytes(copy.size), _origin(copy.release)
@@ -39,10 +43,8 @@ def show(checkout: Checkout, urls: Sequence[str]) -> None:
     print_table(rows)
 
 
-def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, starts: bool) -> None:
-    targets = checkout.targets()
-    with contextlib.ExitStack() as stack:
-        locks = _locks(members(urls or targets.urls, stack), targets.project, checkout.person(), stack)
+def restore(session: Session, number: int, *, starts: bool) -> None:
+    with session.locked() as locks:
         lock, copy = _find(locks, number)
         host = lock.host
         if missing := snapshot.missing_on(host, copy.sources):
@@ -50,25 +52,21 @@ def restore(checkout: Checkout, urls: Sequence[str], number: int, *, yes: bool, 
                 f"{min(missing)} is gone from {host.name}: {rosterctl('deploy', '--new-data')} creates it anew"
             )
         users = snapshot.users_of(host, copy)
-        own = [container for container in users if container.labels.get(PROJECT) == targets.project]
+        own = [container for container in users if container.labels.get(PROJECT) == session.project]
         label = Label(copy.site, snapshots.BEFORE_RESTORE, snapshot.last_release(own, copy.site))
-        confirm(list(_consequences(lock, copy, label, users, starts=starts)), yes=yes)
+        confirm(list(_consequences(lock, copy, label, users, starts=starts)), yes=session.options.yes)
         ignore_interrupts()
         if not starts:
-            writers = snapshot_checks.writers(targets.project, own, copy.sources)
+            writers = snapshot_checks.writers(session.project, own, copy.sources)
             Swap.of(host.engine.api, (container.id for container in writers), ()).stop_old(host.engine.api)
         with snapshot.stopped(lock, copy.site, snapshot.users_of(host, copy)):
             aside = lock.restore_snapshot(copy, label)
-        is_running = any(container.is_running for container in host.containers(targets.project, copy.site))
+        is_running = any(container.is_running for container in host.containers(session.project, copy.site))
     print_message(
         f"done: {copy.site} has the data of snapshot {number}, and the replaced data is snapshot {aside.number}"
     )
     if not is_running:
         print_message(f"{copy.site} is stopped: {rosterctl('rollback')} or {rosterctl('deploy')} starts it")
-
-
-def _locks(hosts: Sequence[Host], project: str, person: str, stack: contextlib.ExitStack) -> list[Lock]:
-    return [stack.enter_context(locked(host, project, person)) for host in sorted(hosts, key=lambda host: host.name)]
 
 
 def _find(locks: Sequence[Lock], number: int) -> tuple[Lock, Copy]:

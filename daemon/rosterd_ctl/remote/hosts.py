@@ -20,7 +20,6 @@ from docker.errors import APIError
 from docker.types import Mount
 from docker.utils import decode_json_header
 
-from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
@@ -61,7 +60,10 @@ class Host:
         return self._labelled(labels)
 
     def all_containers(self, project: str) -> list[Container]:
-        """With those of `run`. The project's label alone is no proof: an image that Compose has built has it too."""
+        """Return the project's containers, with those of `run`.
+
+        The project's label alone is no proof: an image that Compose has built has it too.
+        """
         return self._labelled([f"{PROJECT}={project}", ONE_OFF])
 
     def _labelled(self, labels: list[str]) -> list[Container]:
@@ -95,7 +97,10 @@ class Host:
         return {path for path in paths if not self._has_all([path])}
 
     def _has_all(self, paths: Collection[str]) -> bool:
-        """The engine refuses a mount of this form if its source is missing. With `binds`, it would create that."""
+        """Return whether all these paths exist on the host.
+
+        The engine refuses a mount of this form if its source is missing. With `binds`, it would create that.
+        """
         api = self.engine.api
         mounts = [Mount(f"/probe/{number}", path, "bind", read_only=True) for number, path in enumerate(paths)]
         try:
@@ -136,7 +141,10 @@ class Host:
                 self.engine.api.put_archive(window, ROOT, archive.getvalue())
 
     def _is_unused(self, window: str, path: str) -> bool:
-        """Read only the start of the folder's archive, since it may be a large database."""
+        """Return whether a folder is missing, or is as Docker creates it: empty, and root's.
+
+        It reads only the start of the folder's archive, since that may be a large database.
+        """
         api = self.engine.api
         params, headers = {"path": path}, {"Accept-Encoding": "identity"}
         url = self._archive_url(window)
@@ -163,7 +171,10 @@ class Host:
         return self.engine.read(window, f"{path}.whole") is not None
 
     def changed_at(self, window: str, path: str) -> float | None:
-        """The SDK has no call for the status of a file alone, and this one may be a large database."""
+        """Return a file's modification time, or None if it is missing.
+
+        The SDK has no call for the status of a file alone, and this one may be a large database.
+        """
         api = self.engine.api
         response = api.head(self._archive_url(window), params={"path": path}, timeout=api.timeout)
         if response.status_code == 404:
@@ -183,6 +194,7 @@ def connect_all(urls: Sequence[str], stack: contextlib.ExitStack) -> dict[str, E
 
 
 def member_at(url: str, engine: Engine) -> Host | None:
+    """Return the host behind an engine, or None if it is in no cluster."""
     agent = engine.container(AGENT)
     stored = agent and engine.read(AGENT, str(config.CONFIG))
     if not agent or not stored:
@@ -204,22 +216,8 @@ def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
     return list(hosts.values())
 
 
-def reachable(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
-    """Connect to those members that respond. The status and the logs are needed most while a host is down."""
-    hosts, errors = [], []
-    for url in urls:
-        try:
-            hosts += members([url], stack)
-        except Refused as error:
-            errors.append(error)
-    if not hosts:
-        raise errors[0]
-    for each in errors:
-        print_message(f"warning: {each}")
-    return hosts
-
-
 def find_balancer(hosts: Sequence[Host]) -> Host:
+    """Return the first of these hosts whose balancer runs. Raises Refused."""
     for host in hosts:
         container = host.engine.container(BALANCER) if host.settings else None
         if container and container["State"]["Running"]:

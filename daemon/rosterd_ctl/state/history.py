@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
-from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import Container, HostState
 
@@ -117,15 +116,10 @@ class History:
 
     @property
     def is_partial(self) -> bool:
-        return self._last_effective is not None and self._last_effective.outcome is Outcome.PARTIAL
+        return self.last_effective is not None and self.last_effective.outcome is Outcome.PARTIAL
 
     @property
-    def has_failed_undo(self) -> bool:
-        last = self._last_effective
-        return last is not None and not last.is_live and not last.rollback_to
-
-    @property
-    def _last_effective(self) -> Release | None:
+    def last_effective(self) -> Release | None:
         """The last release that has left a change behind. A restart has no effect on where a rollback leads."""
         effective = (Outcome.KEPT, Outcome.PARTIAL)
         changes = (release for release in reversed(self.releases) if not release.is_restart)
@@ -166,31 +160,6 @@ class History:
         needed += (release for release in map(changed.last_start_of, changed.services) if release not in kept)
         releases = tuple(each if each in needed else replace(each, project=None) for each in changed.releases)
         return replace(self, serial=self.serial + 1, releases=releases)
-
-    def rollback_target(self, number: int | None) -> tuple[Release, Project]:
-        """Return a release by its number, or else the one to which a rollback leads. Raises Refused."""
-        restorable = {release.number: (release, release.project) for release in self.live_releases if release.project}
-        if number is None:
-            number = self._previous()
-        if number not in restorable:
-            choice = ", ".join(map(str, restorable)) or "none"
-            raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
-        return restorable[number]
-
-    def _previous(self) -> int:
-        """Return the target of a partial rollback, or else the last release with other sites or workers."""
-        last = self._last_effective
-        if last and last.rollback_to and last.outcome is Outcome.PARTIAL:
-            return self.target_of(last.number, last.rollback_to)
-        running = self.current.version if self.current else None
-        for release in reversed(self.live_releases):
-            if release.project and release.project.version != running:
-                return release.number
-        raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
-
-    def target_of(self, rollback: int, target: int) -> int:
-        """A rollback may push its own target out of the last releases. It has the same definitions."""
-        return target if self.releases[target - 1].project else rollback
 
 
 def newest(copies: Iterable[History]) -> History:

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from docker.errors import APIError
 
-from rosterd_ctl.errors import Refused
+from rosterd_ctl import log
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document, Storage
 from rosterd_ctl.project.sources import SEEDED_AT
-from rosterd_ctl.remote.balancer import serving
-from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import date_of, fingerprint_of
 from rosterd_ctl.remote.running import (
@@ -29,31 +27,50 @@ from rosterd_ctl.state.history_format import parse_history
 from rosterd_ctl.state.ledger import Ledger, merged, parse_ledger
 from rosterd_node.lock.protocol import HISTORY, LEDGER
 
-Reach = Callable[[Sequence[str]], list[Host]]
-"""Connects to the members at these URLs. Raises Refused."""
-
 
 @dataclass(frozen=True, slots=True)
 class Survey:
+    """The state of each host, and the newest copies of the project's records."""
+
     states: list[HostState]
+    history: History
+    ledger: Ledger
+
+    @property
+    def containers(self) -> list[Container]:
+        return [container for state in self.states for container in state.containers]
+
+    @property
+    def container_ids(self) -> set[str]:
+        return {container.id for container in self.containers}
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """What one host has, with its own copies of the records."""
+
+    host: Host
+    state: HostState
     history: History
     ledger: Ledger
 
 
 def survey(hosts: Sequence[Host], project: str) -> Survey:
-    found = dict(zip(hosts, in_parallel(lambda host: _read(host, project), hosts), strict=True))
-    history = newest(copy for _, copy, _ in found.values())
-    ledger = merged([copy for _, _, copy in found.values()], history)
-    return Survey(in_parallel(lambda host: _with_ledger(host, found[host][0], ledger), hosts), history, ledger)
+    """Read the project on all these hosts at once."""
+    readings = in_parallel(lambda host: _read(host, project), hosts)
+    history = newest(reading.history for reading in readings)
+    ledger = merged([reading.ledger for reading in readings], history)
+    states = in_parallel(lambda reading: _with_ledger(reading.host, reading.state, ledger), readings)
+    return Survey(states, history, ledger)
 
 
 def read_host_state(host: Host, project: str, ledger: Ledger) -> HostState:
     """Read a host again, while this run has the lock and with it the newest ledger."""
-    state, _, _ = _read(host, project)
-    return _with_ledger(host, state, ledger)
+    return _with_ledger(host, _read(host, project).state, ledger)
 
 
 def refreshed(state: HostState, host: Host, project: str, ledger: Ledger) -> HostState:
+    """Return a host's state with only its containers and its clock read again."""
     return replace(state, containers=_unretired(host.containers(project), ledger), now=host.engine.now())
 
 
@@ -62,13 +79,15 @@ def _unretired(containers: Sequence[Container], ledger: Ledger) -> tuple[Contain
     return tuple(container for container in containers if container.short_id not in retired)
 
 
-def _read(host: Host, project: str) -> tuple[HostState, History, Ledger]:
-    with ignore_failure("a prune takes the container through which the files are read", APIError):
+def _read(host: Host, project: str) -> _Reading:
+    try:
         return _read_once(host, project)
+    except APIError as error:
+        log.ignored_error("a prune takes the container through which the files are read", error)
     return _read_once(host, project)
 
 
-def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
+def _read_once(host: Host, project: str) -> _Reading:
     engine, folder = host.engine, project_folder(project)
     containers = host.containers(project)
     with engine.mounted(host.image, ROOT) as window:
@@ -95,7 +114,7 @@ def _read_once(host: Host, project: str) -> tuple[HostState, History, Ledger]:
         untouched=untouched,
         now=engine.now(),
     )
-    return state, history, ledger
+    return _Reading(host, state, history, ledger)
 
 
 def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger]:
@@ -108,7 +127,10 @@ def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger
 
 
 def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Document]) -> dict[str, str]:
-    """A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date."""
+    """Return the dates of the images in use and of the released ones, by their fingerprints.
+
+    A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date.
+    """
     dates = {fingerprint_of(image): date_of(image) for image in in_use}
     for name, service in history.services.items():
         is_unused = host.name in history.hosts_of(name) and service.image.fingerprint not in dates
@@ -131,21 +153,6 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
         missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),
         down_after=ledger.down_after,
     )
-
-
-def former_host(name: str, url: str, reach: Reach) -> list[Host]:
-    """Return a host that has left the Compose file, if it responds and its URL has not passed to another one."""
-    with ignore_failure("the host has left the Compose file", Refused):
-        return [host for host in reach([url]) if host.name == name]
-    return []
-
-
-def returned_hosts(hosts: Sequence[Host], project: str, ledger: Ledger, reach: Reach) -> list[Host]:
-    """Connect to the further hosts that had containers. Only live ones are tried, since a dead one takes long."""
-    names = {replica.host for replica in (*ledger.replicas, *ledger.retired)} - {host.name for host in hosts}
-    if names:
-        names &= serving(hosts, project).alive_hosts
-    return [host for name in sorted(names) for host in former_host(name, ledger.urls[name], reach)]
 
 
 def retired_on(hosts: Sequence[Host], project: str, ledger: Ledger) -> Iterator[tuple[Host, Container]]:

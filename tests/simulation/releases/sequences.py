@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.state.history import Outcome
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import (
@@ -174,7 +175,8 @@ class Sequence:
             self._run("rollback", world.roll_back)
             return
         try:
-            target, project = history.rollback_target(None)
+            found = rollback_target(history, None)
+            target, project = found.release, found.project
         except Refused:
             self._good_release()
             return

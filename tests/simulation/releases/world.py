@@ -6,12 +6,17 @@ import contextlib
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
+from types import SimpleNamespace
 
-from rosterd_ctl.commands.releaser import Options, Releaser
+from rosterd_ctl.commands import deploy, restart, rollback
+from rosterd_ctl.commands.project import ChosenProject
+from rosterd_ctl.commands.releaser import release_version
+from rosterd_ctl.commands.session import Connections, Options, Session
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Request
-from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.project.checkout import Selection, Targets
 from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import COMPLETED, Image
 from rosterd_ctl.project.sources import Sources
@@ -124,25 +129,36 @@ class World:
         self.versions[fingerprint_of(self.images[image])] = version
         return version
 
-    def deploy(self, *named, accidents=(), watch_s=3, in_build=lambda: None, **options):
-        def release(releaser):
-            with releaser.reading_ahead():
+    def deploy(
+        self,
+        *named,
+        accidents=(),
+        watch_s=3,
+        in_build=lambda: None,
+        skips_migrations=False,
+        allows_new_data=False,
+        **options,
+    ):
+        def release(session):
+            with session.reading_ahead():
                 in_build()
             project, archives = self._read_checkout()
-            releaser.artifacts.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
-            releaser.artifacts.archives.update(archives)
-            releaser.open()
-            releaser.release(Request(project, self.hosts, named), "commit")
+            session.artifacts.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
+            session.artifacts.archives.update(archives)
+            session.survey()
+            request = Request(project, self.hosts, named, runs_migrations=not skips_migrations)
+            release_version(session, request, "commit", allows_new_data=allows_new_data)
 
-        return self._run(release, Options(Judging(given_wait_s=20, watch_s=watch_s), yes=True, **options), accidents)
+        return self.run(deploy.NEEDS, release, accidents, Judging(given_wait_s=20, watch_s=watch_s), **options)
 
-    def roll_back(self, number=None, *, accidents=(), **options):
-        options = Options(Judging(given_wait_s=20, watch_s=3, is_rollback=True), yes=True, **options)
-        return self._run(lambda releaser: releaser.roll_back(number), options, accidents)
+    def roll_back(self, number=None, *, accidents=(), allows_new_data=False, **options):
+        action = partial(rollback.roll_back, requested=number, allows_new_data=allows_new_data)
+        judging = Judging(given_wait_s=20, watch_s=3, is_rollback=True)
+        return self.run(rollback.NEEDS, action, accidents, judging, **options)
 
     def restart(self, *named, accidents=(), with_dependents=True):
-        options = Options(Judging(given_wait_s=20, watch_s=3), yes=True)
-        return self._run(lambda releaser: releaser.restart(named, with_dependents=with_dependents), options, accidents)
+        action = partial(restart.restart, named=named, with_dependents=with_dependents)
+        return self.run(restart.NEEDS, action, accidents, Judging(given_wait_s=20, watch_s=3))
 
     def wait(self, seconds):
         self.scheduler.run_until(lambda: False, seconds)
@@ -194,7 +210,9 @@ class World:
         sources = Sources(config, written, str)
         return build_project(config, images, sources.mounts), sources.archives
 
-    def _run(self, action, options, accidents):
+    def run(self, needs, action, accidents=(), judging=None, selection=None, **options):
+        """Run any command, as `action(session)`, to its end. The user agrees to every question."""
+
         def on_call(call):
             command.calls += 1
             command.steps += call in STEPS or command.has_printed
@@ -211,14 +229,17 @@ class World:
         def main():
             local = FakeEngine(Link(self.laptop), {})
             try:
-                action(Releaser(Targets(PROJECT, self.hosts), "ann", options, reach, lambda: local))
-                exit_code = 0
+                exit_code = action(Session(needs, chosen, options, Connections(reach, lambda: local))) or 0
             except (KeyboardInterrupt, *FAILURES) as error:
                 command.write(f"{describe_error(error)}\n")
                 exit_code = getattr(error, "exit_code", 1)
             if not command.is_dead:
                 command.exit_code, command.is_dead = exit_code, True
 
+        selection = selection or Selection()
+        targets = Targets(selection.name or PROJECT, selection.hosts or self.hosts)
+        chosen = ChosenProject(selection, SimpleNamespace(person=lambda: "ann", has_project=True), targets)
+        options = Options(yes=True, judging=judging or Judging(), **options)
         command = self.command = Command()
         task = self.scheduler.spawn(main, command, is_main=True)
         with contextlib.redirect_stdout(command), contextlib.redirect_stderr(command):

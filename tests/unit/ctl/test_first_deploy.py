@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.model import COMPLETED
 from rosterd_ctl.remote.images import ids_in
 from rosterd_ctl.remote.running import PEERS
@@ -79,7 +80,7 @@ def test_optional_variable_may_be_unset_until_it_has_had_a_value(world, is_down)
     world.deploy()
     variables["OPTIONAL"] = "value"
     world.deploy()
-    assert world.plan(project=world.history.rollback_target(None)[1], is_rollback=True).questions
+    assert world.plan(project=rollback_target(world.history, None).project, is_rollback=True).questions
     if is_down:
         world.remove("web1", "worker")
     variables["OPTIONAL"] = None

@@ -7,6 +7,7 @@ import pytest
 
 from rosterd_ctl.planning.carry_over import has_been_open, keep_private_modes
 from rosterd_ctl.planning.local_paths import fixed_places
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.model import Image, LocalPath, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of, with_owners
 from rosterd_ctl.project.sources import Sources
@@ -148,7 +149,7 @@ def test_waiting_correction_is_no_version_to_roll_back_to(world):
     world.services["worker"]["volumes"][0]["bind"] = {"create_host_path": False}
     world.rebuild("postgres")
     world.deploy("db")
-    assert world.history.rollback_target(None)[0].number == 1
+    assert rollback_target(world.history, None).release.number == 1
 
 
 def test_secret_whose_mode_was_ignored_stays_readable_until_that_is_edited(world):

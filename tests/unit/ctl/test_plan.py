@@ -6,6 +6,7 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Action
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.model import Image, Mount, Port, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container
 from rosterd_ctl.state.drift import drift
@@ -63,7 +64,8 @@ def test_rollback_runs_no_migration_and_leaves_data_alone(running):
     running.rebuild("postgres")
     running.deploy()
     running.deploy("db")
-    release, project = running.history.rollback_target(None)
+    found = rollback_target(running.history, None)
+    release, project = found.release, found.project
     assert release.number == 1
     assert running.steps(project=project, is_rollback=True, runs_migrations=False) == RELEASE[1:]
 
@@ -193,7 +195,7 @@ def test_rollback_leads_to_a_database_that_plain_compose_has_started(world):
     world.deploy()
     world.rebuild()
     world.deploy()
-    plan = world.plan(project=world.history.rollback_target(None)[1], is_rollback=True, runs_migrations=False)
+    plan = world.plan(project=rollback_target(world.history, None).project, is_rollback=True, runs_migrations=False)
     assert plan.definitions.document(world.hosts["web2"], 3)["services"]["web"]["extra_hosts"] == ["db:10.8.0.1"]
 
 
@@ -331,7 +333,7 @@ def test_only_the_last_kept_releases_keep_their_secrets(running):
     running.deploy(outcome=Outcome.UNDONE)
     assert [each.number for each in running.history.releases if each.project] == [2, 3, 4, 5, 6]
     with pytest.raises(Refused):
-        running.history.rollback_target(7)
+        rollback_target(running.history, 7)
 
 
 @pytest.mark.parametrize("content", [b'{"version": 2}', b'{"version": 1, "releases": "s3cret"}', b"s3cret"])

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.model import COMPLETED, Image, Kind
 from rosterd_ctl.project.upstreams import parse_upstreams
 from tests.unit.ctl.world import World, bind, volume
@@ -40,7 +41,7 @@ def changed(world, *named):
 
 
 def rollback(world):
-    return world.plan(project=world.history.rollback_target(None)[1], is_rollback=True, runs_migrations=False)
+    return world.plan(project=rollback_target(world.history, None).project, is_rollback=True, runs_migrations=False)
 
 
 def configure(world, text):

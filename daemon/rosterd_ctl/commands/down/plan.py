@@ -21,7 +21,7 @@ Wave = list[tuple[str, Container]]
 
 
 def waves(inventories: Sequence[Inventory], history: History) -> list[Wave]:
-    """Within a kind, a service stops before those that it depends on."""
+    """Return the containers in the order in which they stop: by kind, and each before those that it depends on."""
     by_turn: dict[tuple[int, int], Wave] = defaultdict(list)
     for inventory in inventories:
         for container in inventory.containers:
@@ -31,7 +31,7 @@ def waves(inventories: Sequence[Inventory], history: History) -> list[Wave]:
 
 
 def kind_of(container: Container, history: History) -> Kind:
-    """An undone release may have left a container that no definition describes."""
+    """Return a container's kind. It is guessed if an undone release has left the container without a definition."""
     if project := history.project_with(container.service, container.release):
         return project.services[container.service].kind
     if any(label.startswith(PREFIX) for label in container.labels):
@@ -58,7 +58,7 @@ def ledger_after_down(ledger: Ledger, inventories: Sequence[Inventory], history:
 
 
 def _with_unrecorded(recorded: dict[str, Data], host: HostState, history: History) -> dict[str, Data]:
-    """A release records the data of running containers alone."""
+    """Add the data of stopped containers. A release records only that of running ones."""
     data = dict(recorded)
     for container in sorted(host.containers, key=lambda container: container.started_at, reverse=True):
         if container in host.present(container.service) and kind_of(container, history) is not Kind.MIGRATION:

@@ -43,12 +43,13 @@ class ResourceType(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Resource:
     host: str
-    sort: ResourceType
+    type: ResourceType
     name: str
     keep_reason: str = ""
 
 
 def networks_of(project: str, inventory: Inventory, history: History) -> Iterator[Resource]:
+    """Yield the networks that the project has created on a host."""
     if not history.releases:
         return
     users = dict(inventory.network_users)
@@ -69,8 +70,8 @@ def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger
     recorded = {source for data in ledger.data.get(host.name, {}).values() for source in data.sources.values()}
     kept_devices = {}
     for name, volume in sorted(host.volumes.items()):
-        keep_reason = _why_not_own(project, volume, history, is_anonymous=name in anonymous)
-        keep_reason = keep_reason or _why_needed(name, users) or _why_needed(volume["Mountpoint"], users)
+        keep_reason = _foreign_reason(project, volume, history, is_anonymous=name in anonymous)
+        keep_reason = keep_reason or _in_use_reason(name, users) or _in_use_reason(volume["Mountpoint"], users)
         if name in anonymous | recorded or _creator_of(volume) == project:
             yield Resource(host.name, ResourceType.VOLUME, name, keep_reason)
         if keep_reason and (device := (volume["Options"] or {}).get("device")):
@@ -79,7 +80,7 @@ def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger
         yield Resource(host.name, ResourceType.IMAGE, image)
     users |= kept_devices
     for path in inventory.paths:
-        keep_reason = f"{users[folder]} uses it" if folder in users else _why_needed(path, users)
+        keep_reason = f"{users[folder]} uses it" if folder in users else _in_use_reason(path, users)
         yield Resource(host.name, ResourceType.PATH, path, keep_reason)
     for path in sorted(recorded):
         if path.startswith("/") and not path.startswith(f"{folder}/"):
@@ -87,7 +88,7 @@ def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger
 
 
 def anonymous_volumes(inventory: Inventory, history: History, ledger: Ledger) -> set[str]:
-    """Docker does not label these with their project."""
+    """Return the project's anonymous volumes on a host. Docker does not label these with their project."""
     host = inventory.state
     uses = [(name, set(data.sources.values())) for name, data in ledger.data.get(host.name, {}).items()]
     for container in inventory.containers:
@@ -107,7 +108,8 @@ def _borrows_from_stranger(service: str, history: History) -> bool:
     return any(lender.startswith("container:") for lender in lenders)
 
 
-def _why_not_own(project: str, volume: Document, history: History, *, is_anonymous: bool) -> str:
+def _foreign_reason(project: str, volume: Document, history: History, *, is_anonymous: bool) -> str:
+    """Return why a volume may not be this project's alone; empty if it is."""
     name = volume["Name"]
     declared = [version.volumes[name] for version in _versions_in(history) if name in version.volumes]
     if any(definition.get("external") for definition in declared):
@@ -130,8 +132,11 @@ def _is_younger(volume: Document, history: History) -> bool:
     return datetime.fromisoformat(volume["CreatedAt"]) >= datetime.fromisoformat(history.releases[0].time)
 
 
-def _why_needed(place: str, users: Mapping[str, str]) -> str:
-    """A mount of a folder above it does not count, since a monitoring agent has the whole disk."""
+def _in_use_reason(place: str, users: Mapping[str, str]) -> str:
+    """Return who else uses a volume or a path; empty if nobody does.
+
+    A mount of a folder above it does not count, since a monitoring agent has the whole disk.
+    """
     for source, user in users.items():
         if f"{source}/".startswith(f"{place}/"):
             return f"{user} uses it"

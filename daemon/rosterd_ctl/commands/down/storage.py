@@ -47,20 +47,20 @@ def read_inventory(host: Host, project: str, state: HostState, history: History)
     )
 
 
-def delete(host: Host, belongings: Sequence[Resource]) -> None:
-    """The history and the ledger stay, so that a second run can finish this."""
+def delete(host: Host, resources: Sequence[Resource]) -> None:
+    """Delete these resources. The history and the ledger stay, so that a second run can finish this."""
     paths = []
-    for belonging in belongings:
+    for resource in resources:
         with contextlib.suppress(NotFound):
-            match belonging.sort:
+            match resource.type:
                 case ResourceType.NETWORK:
-                    host.engine.api.remove_network(belonging.name)
+                    host.engine.api.remove_network(resource.name)
                 case ResourceType.VOLUME:
-                    host.engine.api.remove_volume(belonging.name)
+                    host.engine.api.remove_volume(resource.name)
                 case ResourceType.IMAGE:
-                    host.engine.untag(belonging.name)
-                case ResourceType.PATH if PurePosixPath(belonging.name).name not in _RECORDS:
-                    paths.append(belonging.name)
+                    host.engine.untag(resource.name)
+                case ResourceType.PATH if PurePosixPath(resource.name).name not in _RECORDS:
+                    paths.append(resource.name)
     if paths:
         _as_root(host, ["rm", "-rf", "--one-file-system", *paths])
 
@@ -78,7 +78,7 @@ def untag_local_images(project: str) -> None:
 
 
 def _images_of(engine: Engine, project: str, history: History) -> list[str]:
-    """A built image also has the name that plain Compose would look for."""
+    """Return the project's tags on an engine. A built image also has the name that plain Compose would look for."""
     tags = _tags_in(RELEASE_IMAGES, engine, project)
     names = {name for tag in tags for name in (engine.image(tag) or {}).get("RepoTags", ())}
     services = (service for release in history.releases for service in release.services.values())
@@ -91,7 +91,10 @@ def _tags_in(repository: str, engine: Engine, project: str) -> list[str]:
 
 
 def _network_users(containers: Sequence[Document]) -> Iterator[tuple[str, str]]:
-    """Docker would remove the network of a stopped container, which then cannot start."""
+    """Yield each network of these containers, with the container's name.
+
+    Docker would remove the network of a stopped container, which then cannot start.
+    """
     for listed in containers:
         yield from ((network, parse_neighbour(listed).name) for network in listed["NetworkSettings"]["Networks"] or ())
 

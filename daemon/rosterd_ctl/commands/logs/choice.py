@@ -62,7 +62,7 @@ class Choice:
         yield from sorted(missing.items())
 
     def _releases(self, history: History) -> Iterator[Release]:
-        """An undone release is left out, since it may not have started all its services."""
+        """Yield the chosen releases. An undone one is left out, since it may not have started all its services."""
         for release, successor in zip_longest(history.live_releases, history.live_releases[1:]):
             is_earlier = successor and successor.time < self.since
             is_later = self.until and release.time > self.until

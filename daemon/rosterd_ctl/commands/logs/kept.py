@@ -36,7 +36,7 @@ class KeptLogs:
         return logs_in(self._read(f"{FOLDER}/{INDEX}"))
 
     def lines(self, log: KeptLog, choice: Choice) -> list[Line]:
-        """As in Docker, the tail is taken first, and the times choose among its lines."""
+        """Return a log's chosen lines. As in Docker, the tail is taken first, and the times choose among it."""
         if choice.tail == 0 or format_timestamp(datetime.fromtimestamp(log.removed_at, UTC)) < choice.since:
             return []
         source = f"{log.name}@{self._host.name}"

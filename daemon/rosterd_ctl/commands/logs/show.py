@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -16,14 +15,18 @@ from rosterd_ctl.commands.logs.kept import KeptLogs, life_of
 from rosterd_ctl.commands.logs.lines import Line
 from rosterd_ctl.commands.logs.live import LiveLog
 from rosterd_ctl.commands.logs.times import format_timestamp
+from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.checkout import Targets
-from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, reachable
+from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
 from rosterd_ctl.remote.running import ROOT, Container, parse_container
 from rosterd_ctl.state.history import History, newest
+from rosterd_ctl.waiting import wait_until
 
+NEEDS: Final = Needs(reads=Reads.TARGETS_IF_POSSIBLE, connects=Connects.ANY, accepts_empty_name=True)
 OWN_CONTAINERS: Final = (BALANCER, AGENT, "rosterd-registrar")
 LOOK_AGAIN_S: Final = 2.0
 
@@ -35,28 +38,36 @@ class Found:
     kept_lines: Sequence[Line] = ()
 
 
-def show_logs(targets: Targets, choice: Choice, *, follow: bool, timestamps: bool) -> None:
+def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: bool) -> None:
     """Print the lines of all containers in the order of their times, and then the new ones as they come."""
 
     def show(line: Line) -> None:
         click.echo(line.shown(timestamps=timestamps))
 
-    with contextlib.ExitStack() as stack:
-        hosts = reachable(targets.urls, stack)
-        found = find_logs(hosts, targets, choice)
-        logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
-        for line in sorted([*found.kept_lines, *(line for log in logs.values() for line in log.last_lines())]):
-            show(line)
-        while follow and (not choice.until or format_timestamp(datetime.now(UTC)) < choice.until):
-            for host, container in _containers(hosts, targets, choice):
-                if choice.has_life(_life_of(container), found.history):
-                    log = logs.setdefault(container.id, LiveLog(host, container, choice))
-                    log.follow(show, is_running=container.is_running)
-            time.sleep(LOOK_AGAIN_S)
+    def follow_until_end() -> bool:
+        """Follow each chosen container, also a new one. Return whether the time of --until has come."""
+        if choice.until and format_timestamp(datetime.now(UTC)) >= choice.until:
+            return True
+        for host, container in _containers(hosts, targets, choice):
+            if choice.has_life(_life_of(container), found.history):
+                log = logs.setdefault(container.id, LiveLog(host, container, choice))
+                log.follow(show, is_running=container.is_running)
+        return False
+
+    hosts, targets = session.hosts, session.chosen.targets
+    found = find_logs(hosts, targets, choice)
+    logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
+    lines = list(found.kept_lines)
+    for log in logs.values():
+        lines += log.last_lines()
+    for line in sorted(lines):
+        show(line)
+    if follow:
+        wait_until(follow_until_end, limit_s=None, poll_s=LOOK_AGAIN_S)
 
 
 def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
-    """Raises Refused if a chosen service has no log."""
+    """Return the chosen containers, and the kept lines of removed ones. Raises Refused if a service has no log."""
     live = list(_containers(hosts, targets, choice))
     if not choice.looks_back or not _is_about_project(choice):
         _require_services([_life_of(container) for _, container in live], targets, choice)

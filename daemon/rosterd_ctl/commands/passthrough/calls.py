@@ -25,7 +25,7 @@ def attached(balancer: Host, arguments: Sequence[str]) -> int:
 
 
 def captured(balancer: Host, arguments: Sequence[str], *, in_colour: bool = False) -> subprocess.CompletedProcess[str]:
-    """With `in_colour`, its errors are part of its output."""
+    """Run it, and return its output. With `in_colour`, its errors are part of that."""
     terminal = ["--tty"] if in_colour else []
     return run(_command(arguments, *terminal), balancer.engine.environ)
 
@@ -35,7 +35,7 @@ def fed(balancer: Host, arguments: Sequence[str], file: IO[bytes]) -> int:
 
 
 def _naming_local_files(balancer: Host, arguments: Sequence[str]) -> int:
-    """Only the errors change: a rendered configuration has to show the real paths."""
+    """Run it, with this machine's paths in its errors. A rendered configuration has to show the real ones."""
     command = _command(arguments, "--interactive")
     done = subprocess.run(command, env=balancer.engine.environ, capture_output=True, check=False)
     sys.stderr.write(localized(done.stderr.decode(errors="replace")))

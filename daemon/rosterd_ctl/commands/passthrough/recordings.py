@@ -19,7 +19,7 @@ _PRIVATE: Final = 0o600
 
 
 def record(balancer: Host, arguments: Sequence[str], file: Path | None) -> int:
-    """A command that fails on the balancer leaves an earlier file as it is."""
+    """Save a recording, here if `file` is given. A failure on the balancer leaves an earlier file as it is."""
     if file is None:
         exit_code = calls.attached(balancer, ["record", *arguments])
         if "-" not in arguments:
@@ -37,7 +37,7 @@ def record(balancer: Host, arguments: Sequence[str], file: Path | None) -> int:
 
 
 def replay(balancer: Host, arguments: Sequence[str]) -> int:
-    """A file in the container comes first, since that is what FILE has always meant."""
+    """Replay a file of this machine, unless the container has one of that name, which FILE has always meant."""
     for place, word in enumerate(arguments):
         if not word.startswith("-") and _is_only_here(balancer, word):
             with Path(word).open("rb") as file:

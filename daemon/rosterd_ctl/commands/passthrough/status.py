@@ -7,35 +7,43 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import Final
 
 import click
 
 from rosterd_ctl.cluster.settings import localized
+from rosterd_ctl.commands.needs import Connects, Needs, Reads
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
+from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_background
-from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.engine import FAILURES, describe_error
-from rosterd_ctl.remote.hosts import Host, find_balancer, members, reachable
-from rosterd_ctl.remote.running import lock_name
+from rosterd_ctl.remote.running import HostState, lock_name
 from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
-from rosterd_ctl.state.survey import retired_on, returned_hosts, survey
+from rosterd_ctl.state.survey import retired_on
+
+NEEDS: Final = Needs(reads=Reads.TARGETS, connects=Connects.ANY, on_replaces_all_hosts=True, accepts_empty_name=True)
+
+OpenSession = Callable[[], contextlib.AbstractContextManager[Session]]
 
 
-def show(read_targets: Callable[[], Targets], arguments: Sequence[str]) -> int:
+def show(open_session: OpenSession, arguments: Sequence[str]) -> int:
+    """Print the status, and return its exit code. It opens the session itself, since --check reports its errors."""
     if "--check" in arguments:
-        return _check(read_targets, arguments)
-    if "--json" in arguments:
-        return _show_json(*_ask(read_targets(), arguments))
-    return _show_text(*_ask(read_targets(), arguments, in_colour=sys.stdout.isatty()))
+        return _check(open_session, arguments)
+    with open_session() as session:
+        if "--json" in arguments:
+            return _show_json(*_read_status(session, arguments))
+        return _show_text(*_read_status(session, arguments, in_colour=sys.stdout.isatty()))
 
 
-def _check(read_targets: Callable[[], Targets], arguments: Sequence[str]) -> int:
-    """A monitoring system shows only the standard output, so every error becomes a verdict."""
+def _check(open_session: OpenSession, arguments: Sequence[str]) -> int:
+    """Print one line. A monitoring system shows only the standard output, so every error becomes a verdict."""
     try:
-        done, found = _ask(read_targets(), arguments)
+        with open_session() as session:
+            done, found = _read_status(session, arguments)
         line, exit_code = verdict.format_check(localized(done.stdout), done.returncode, found)
     except FAILURES as error:
         exit_code = _exit_code_of(error)
@@ -68,20 +76,18 @@ def _warn_of(found: Findings) -> None:
         print_message(f"warning: {problem}")
 
 
-def _ask(
-    targets: Targets, arguments: Sequence[str], *, in_colour: bool = False
+def _read_status(
+    session: Session, arguments: Sequence[str], *, in_colour: bool = False
 ) -> tuple[subprocess.CompletedProcess[str], Findings]:
-    with contextlib.ExitStack() as stack:
-        hosts = reachable(targets.urls, stack)
-        balancer = find_balancer(hosts)
-        reached = {host.url for host in hosts}
-        found = Findings(targets.name, [url or "this machine" for url in targets.urls if url not in reached])
-        with in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
-            try:
-                if targets.name:
-                    found = _with_project(found, hosts, targets.project, stack)
-            except FAILURES as error:  # the balancer's status is of use without the survey
-                found = replace(found, problems=[describe_error(error)], failure_code=_exit_code_of(error))
+    """Return the balancer's status, and what the hosts show of the project at the same time."""
+    balancer = session.balancer
+    found = Findings(_project_in_question(session), [url or "this machine" for url in session.found.unreached])
+    with in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
+        try:
+            if found.project:
+                found = _with_project(found, session)
+        except FAILURES as error:  # the balancer's status is of use without the survey
+            found = replace(found, problems=[describe_error(error)], failure_code=_exit_code_of(error))
     done = asked.result()
     sys.stderr.write(localized(done.stderr))
     if found.is_being_released:
@@ -89,18 +95,26 @@ def _ask(
     return done, found
 
 
-def _with_project(found: Findings, hosts: Sequence[Host], project: str, stack: contextlib.ExitStack) -> Findings:
-    seen = survey(hosts, project)
-    running = {container.name for state in seen.states for container in state.neighbours if container.is_running}
-    if lock_name(project) in running:
+def _project_in_question(session: Session) -> str:
+    """Return the project that the verdict covers. With --on, the status is about that balancer alone."""
+    return "" if session.chosen.selection.hosts else session.chosen.targets.name
+
+
+def _with_project(found: Findings, session: Session) -> Findings:
+    seen = session.survey()
+    if _is_locked(session.project, seen.states):
         return replace(found, is_being_released=True)
     problems = list(drift(seen.states, seen.history))
     if describe_partly_down() not in problems:  # otherwise `down` removes the retired containers
-        hosts = [*hosts, *returned_hosts(hosts, project, seen.ledger, lambda urls: members(urls, stack))]
-        problems += (
-            describe_retired(container, host.name) for host, container in retired_on(hosts, project, seen.ledger)
-        )
+        hosts = [*session.hosts, *session.found.find_returned()]
+        for host, container in retired_on(hosts, session.project, seen.ledger):
+            problems.append(describe_retired(container, host.name))
     return replace(found, problems=problems, is_down_where_seen=is_down(seen.states, seen.history))
+
+
+def _is_locked(project: str, states: Sequence[HostState]) -> bool:
+    neighbours = (container for state in states for container in state.neighbours)
+    return any(container.name == lock_name(project) and container.is_running for container in neighbours)
 
 
 def _exit_code_of(error: Exception) -> int:

@@ -1,0 +1,63 @@
+"""`rosterctl deploy`: builds a checkout, and releases it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.releaser import release_version
+from rosterd_ctl.commands.session import Session
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.plan import Request
+from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.project.sources import Sources
+from rosterd_ctl.remote import local_images
+from rosterd_ctl.remote.hosts import platform_of
+from rosterd_ctl.state.history import History
+from rosterd_ctl.transfer.resolve import resolve_project
+
+NEEDS: Final = Needs(
+    reads=Reads.WHOLE_FILE,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+    accepts_empty_name=True,
+)
+
+
+def deploy(session: Session, named: Sequence[str], *, skips_migrations: bool, allows_new_data: bool) -> None:
+    """Release the named services, or the whole project. The hosts are read during the build."""
+    checkout, targets, config = session.chosen.checkout, session.chosen.targets, session.chosen.config
+    if unknown := sorted(set(named) - config["services"].keys()):
+        known = ", ".join(config["services"])
+        raise Refused(f"the project has no service {unknown[0]}: name one of {known}, or give its --profile")
+    sources = Sources(config, session.chosen.written, checkout.variable)
+    artifacts = session.artifacts
+    engines = [host.engine for host in session.hosts if host.url in (*targets.hosts, *targets.others)]
+    with session.reading_ahead():
+        built, artifacts.built = local_images.prepare(artifacts.local(), checkout, config, platform_of(engines))
+    seen = session.survey()
+
+    project = resolve_project(artifacts, seen, built, sources, checkout.folder)
+    doubts = _doubts(checkout, seen.history)
+    request = Request(project, targets.hosts, named, runs_migrations=not skips_migrations, doubts=doubts)
+    # Each of these takes a further run of Compose, so it is read only if the plan needs it.
+    if any(container.service not in config["services"] for container in seen.containers):
+        request = replace(request, inactive=checkout.inactive_services())
+    if any(container.release is None for container in seen.containers):
+        request = replace(request, config_hashes=checkout.config_hashes())
+    release_version(session, request, checkout.commit(), allows_new_data=allows_new_data)
+
+
+def _doubts(checkout: Checkout, history: History) -> list[str]:
+    """Return a warning if the checkout is behind the release that runs."""
+    if not history.live_releases or not checkout.lacks(history.live_releases[-1].commit):
+        return []
+    running = history.live_releases[-1]
+    doubt = (
+        f"this checkout lacks the commit {running.commit} of release {running.number}, by {running.person}, "
+        "so this deploy may take its changes back: pull or merge that commit"
+    )
+    return [doubt]

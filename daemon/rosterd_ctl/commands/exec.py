@@ -1,0 +1,88 @@
+"""`rosterctl exec` and `rosterctl run`: a command of the user's, with the user's input and output."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from docker.errors import APIError
+
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Search
+from rosterd_ctl.commands.session import Session
+from rosterd_ctl.console import ignore_interrupts, print_message
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.output import relay
+from rosterd_ctl.planning import one_off
+from rosterd_ctl.project import compose
+from rosterd_ctl.remote.engine import Engine, ignore_failure
+
+NEEDS: Final = Needs(reads=Reads.TARGETS_IF_POSSIBLE, connects=Connects.ANY, search=Search.PLACED)
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """The user's command. `options` are in the form that Docker and Compose both take."""
+
+    service: str
+    command: Sequence[str]
+    options: Sequence[str]
+    has_terminal: bool
+
+
+def execute(session: Session, call: Call, index: int | None) -> int:
+    """Run a command in a container that runs, and return its exit code.
+
+    It takes no lock: a shell is needed most while a release goes wrong.
+    """
+    state, container = _container_to_enter(session, call.service, index)
+    for target, recorded in state.misplaced(container).items():
+        print_message(f"warning: {target} in {container.name} is not the project's data, which is in {recorded}")
+    terminal = ["--tty"] if call.has_terminal else []
+    command = ["docker", "exec", "--interactive", *terminal, *call.options, container.id, *call.command]
+    return relay(command, {**session.host_named(state.name).engine.environ, "DOCKER_CLI_HINTS": "false"})
+
+
+def _container_to_enter(session: Session, service: str, index: int | None) -> one_off.Located:
+    seen = session.survey()
+    candidates = one_off.enterable(service, seen.states, seen.history, session.chosen.selection.hosts)
+    if index and index > len(candidates):
+        raise Refused(f"{service} has no running container {index}: give --index {len(candidates)} at most")
+    if index:
+        return candidates[index - 1]
+    if len(candidates) == 1:
+        return candidates[0]
+    return one_off.best_container(candidates, seen.history, session.found.served())
+
+
+def run(session: Session, call: Call, entrypoint: str | None) -> int:
+    """Run a command in a new container, and return its exit code. The engine removes the container at its end."""
+    seen, urls = session.survey(), session.chosen.selection.hosts
+    job = one_off.one_off(call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint))
+    document = job.document()
+    engine = session.host_named(job.host.name).engine
+    has_artifacts = job.has_twin and engine.image(job.service.image.release_tag(session.project))
+    if not has_artifacts:
+        session.artifacts.send(job.definitions, [job.service])
+
+    name = f"{session.project}-{call.service}-run-{secrets.token_hex(6)}"
+    options = ["--rm", "--no-deps", f"--name={name}", *call.options]
+    if entrypoint is not None:
+        options.append(f"--entrypoint={entrypoint}")
+    if not call.has_terminal:
+        options.append("-T")
+    with compose.with_free_input(engine.environ, document, call.service) as (program, environ):
+        try:
+            return relay([*program, "--progress=quiet", "run", *options, call.service, *call.command], environ)
+        except BaseException:
+            _end(engine, name)
+            raise
+
+
+def _end(engine: Engine, container: str) -> None:
+    """Stop and remove the container. Ctrl-C ends only the client, and the command would go on unseen."""
+    ignore_interrupts()
+    with ignore_failure("the container is gone, or about to be", APIError):
+        engine.api.stop(container)
+        engine.api.remove_container(container, v=True)

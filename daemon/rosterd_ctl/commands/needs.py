@@ -1,0 +1,63 @@
+"""What a command declares about itself. The session takes every step that follows from it. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+
+class Reads(Enum):
+    """How much of the Compose file a command needs."""
+
+    WHOLE_FILE = auto()
+    """All of it, with its variables and secrets."""
+    TARGETS = auto()
+    """Only the project's name and its hosts."""
+    TARGETS_IF_POSSIBLE = auto()
+    """The same, but with -p and --on, a broken file does not block the command."""
+    TARGETS_UNLESS_ON = auto()
+    """The same, but with --on, the file is not read at all."""
+
+
+class Connects(Enum):
+    """Which of the hosts that the file or --on names have to respond."""
+
+    ALL = auto()
+    ANY = auto()
+    """The status, the logs and a shell are needed most while a host is down."""
+
+
+class Search(Enum):
+    """Which further hosts a survey looks for. The records on the named hosts lead to them."""
+
+    NONE = auto()
+    PLACED = auto()
+    """Those on which the last release has placed the project."""
+    PLACED_AND_RETURNED = auto()
+    """Also those that were lost with containers on them, and are back. None may go on serving an old version."""
+    EVERY_TRACE = auto()
+    """Every host that may still have anything of the project, and its balancers."""
+
+
+class Recovery(Enum):
+    """When a command ends the release of a run that has died."""
+
+    NEVER = auto()
+    BEFORE_PLAN = auto()
+    """The plan starts from a project that is whole."""
+    AFTER_AGREEMENT = auto()
+    """Nothing changes until the user has agreed to the plan."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Needs:
+    """The declaration of one command."""
+
+    reads: Reads
+    connects: Connects
+    search: Search = Search.NONE
+    recovery: Recovery = Recovery.NEVER
+    on_replaces_all_hosts: bool = False
+    """Otherwise --on replaces only `x-rosterd.hosts`, and the balancers and the hosts of single services stay."""
+    accepts_empty_name: bool = False
+    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's clean-up must never reach."""

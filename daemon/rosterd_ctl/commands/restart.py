@@ -1,0 +1,26 @@
+"""`rosterctl restart`: gives services new containers, with the definitions of the kept release."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.releaser import Releaser
+from rosterd_ctl.commands.session import Session
+from rosterd_ctl.planning.restart import RestartPlanner, restart_request
+
+NEEDS: Final = Needs(
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+)
+
+
+def restart(session: Session, named: Sequence[str], *, with_dependents: bool) -> None:
+    """Restart the named services, or all sites and workers."""
+    seen = session.survey()
+    request = restart_request(named, seen.states, seen.history, with_dependents=with_dependents)
+    plan = RestartPlanner(request, seen.states, seen.history).plan()
+    Releaser(session, request, plan, seen.states, seen.history.live_releases[-1].commit).release()

@@ -1,0 +1,33 @@
+"""`rosterctl rollback`: releases an earlier version again, from the history."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.releaser import release_version
+from rosterd_ctl.commands.session import Session
+from rosterd_ctl.console import print_message
+from rosterd_ctl.planning.plan import Request
+from rosterd_ctl.planning.rollback import is_done_by_recovery, rollback_target
+
+NEEDS: Final = Needs(
+    reads=Reads.TARGETS,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+    accepts_empty_name=True,
+)
+
+
+def roll_back(session: Session, requested: int | None, *, allows_new_data: bool) -> None:
+    """Return to the requested release, or else take one step back."""
+    seen = session.survey()
+    if is_done_by_recovery(requested, session.recovered):
+        print_message("done: the unfinished release is undone. To go further back, run this again")
+        return
+    target = rollback_target(seen.history, requested, recovered=session.recovered, hosts=seen.states)
+    release = target.release
+    print_message(f"returning to release {release.number}, of {release.time} by {release.person}")
+    request = Request(target.project, session.chosen.targets.hosts, is_rollback=True, runs_migrations=False)
+    release_version(session, request, release.commit, allows_new_data=allows_new_data, rollback_to=release.number)

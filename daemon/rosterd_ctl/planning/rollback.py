@@ -1,0 +1,107 @@
+"""To which release a rollback leads. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.project.model import Project
+from rosterd_ctl.remote.running import HostState
+from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.history import History, Outcome, Release
+
+
+class Case(Enum):
+    """Why a rollback leads where it does. The first case that applies counts."""
+
+    INTERRUPTED_ROLLBACK = auto()
+    """The run of a rollback has died, and this one repeats it. It must not go one step further."""
+    REQUESTED = auto()
+    FAILED_UNDO = auto()
+    """A failed release was undone only in part. The way back leads to the current release."""
+    PARTIAL_ROLLBACK = auto()
+    """The last rollback has succeeded only in part, and this one completes it."""
+    PREVIOUS_VERSION = auto()
+    """The usual case: the last release with other sites or workers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    case: Case
+    release: Release
+    project: Project
+
+
+def is_done_by_recovery(requested: int | None, recovered: Release | None) -> bool:
+    """Return whether ending an unfinished deploy has already been the one step back that the user wants."""
+    if requested is not None or recovered is None:
+        return False
+    was_deploy = not recovered.is_restart and not recovered.rollback_to
+    return was_deploy and recovered.outcome is Outcome.UNDONE
+
+
+def rollback_target(
+    history: History, requested: int | None, *, recovered: Release | None = None, hosts: Sequence[HostState] = ()
+) -> Target:
+    """Return the release to which a rollback leads. Raises Refused.
+
+    `recovered` is the unfinished release that this run has ended, and `hosts` show what a failed undo has left.
+    """
+    if recovered and recovered.is_restart:  # ending it has taken no version back
+        recovered = None
+    case, number = _choose(history, requested, recovered, hosts)
+    restorable = [release for release in history.live_releases if release.project]
+    for release in restorable:
+        if release.number == number and release.project:
+            return Target(case, release, release.project)
+    choice = ", ".join(str(release.number) for release in restorable) or "none"
+    raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
+
+
+def _choose(
+    history: History, requested: int | None, recovered: Release | None, hosts: Sequence[HostState]
+) -> tuple[Case, int]:
+    if recovered and recovered.rollback_to and requested in (None, recovered.rollback_to):
+        return Case.INTERRUPTED_ROLLBACK, _same_target(history, recovered.number, recovered.rollback_to)
+    if requested is not None:
+        return Case.REQUESTED, requested
+    if _has_failed_undo(history) and (recovered or _shows_failed_undo(history, hosts)):
+        return Case.FAILED_UNDO, history.live_releases[-1].number
+    last = history.last_effective
+    if last and last.rollback_to and last.outcome is Outcome.PARTIAL:
+        return Case.PARTIAL_ROLLBACK, _same_target(history, last.number, last.rollback_to)
+    return Case.PREVIOUS_VERSION, _previous_version(history)
+
+
+def _same_target(history: History, rollback: int, target: int) -> int:
+    """Return an earlier rollback's target. If that is no longer kept, the rollback itself has the same definitions."""
+    return target if history.releases[target - 1].project else rollback
+
+
+def _has_failed_undo(history: History) -> bool:
+    last = history.last_effective
+    if last is None or not history.live_releases:
+        return False
+    return not last.is_live and not last.rollback_to
+
+
+def _shows_failed_undo(history: History, hosts: Sequence[HostState]) -> bool:
+    """Return whether the hosts still differ from the current release. Somebody may have mended them since."""
+    if not hosts:
+        return False
+    failed = {release.number: release.replaced for release in history.releases if not release.is_live}
+    for host in hosts:
+        for container in host.containers:
+            if container.is_running and container.service in failed.get(container.release or 0, ()):
+                return True
+    return any(drift(hosts, history))
+
+
+def _previous_version(history: History) -> int:
+    running = history.current.version if history.current else None
+    for release in reversed(history.live_releases):
+        if release.project and release.project.version != running:
+            return release.number
+    raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")

@@ -1,0 +1,10 @@
+import pytest
+
+from rosterd_ctl.hints import Invocation, set_invocation
+
+
+@pytest.fixture(autouse=True)
+def _own_command_line():
+    """A test that runs a command in this process must not leave its options in the hints of the next test."""
+    yield
+    set_invocation(Invocation())
