@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from rosterd_ctl.apply.converge import GRACE_S, POLL_S, Result
+from rosterd_ctl.apply.converge import GRACE_S, POLL_S
 from rosterd_ctl.apply.desired import running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import RunningMigration, running_migrations
 from rosterd_ctl.apply.report import report_release
+from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.verify import Fault, Observation

@@ -17,10 +17,10 @@ from typing import Final
 import click
 
 from rosterd_ctl.apply.context import ApplyContext
-from rosterd_ctl.apply.converge import Result
 from rosterd_ctl.apply.desired import assumed_attempt
 from rosterd_ctl.apply.recovery import recover
 from rosterd_ctl.apply.report import report_recovery
+from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.verify import Observation
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connect, ProjectHosts
