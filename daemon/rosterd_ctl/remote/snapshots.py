@@ -9,6 +9,7 @@ from typing import Final
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import ROOT, project_folder
+from rosterd_node.lock.protocol import parse_copy
 from rosterd_node.lock.snapshots import ABOUT, FOLDER, Copy
 
 _END_WITHIN_S: Final = 30.0
@@ -46,5 +47,5 @@ def list_snapshots(host: Host, project: str) -> list[Copy]:
     if exit_code:
         cause = error or f"exit code {exit_code}"
         raise CtlError(f"cannot list the snapshots on {host.name} ({cause}): check that host, and try again")
-    copies = [Copy(**json.loads(line)) for line in lines]
+    copies = [parse_copy(json.loads(line)) for line in lines]
     return sorted(copies, key=lambda copy: copy.number)

@@ -1,11 +1,7 @@
-"""Works on snapshots for the guard, in a container that has the site's mounts and the right to give files away.
+"""Takes and restores snapshots for the warden, in a container of their own.
 
-An order has an `action`, and what that needs:
-
-    list
-    measure   sources
-    take      sources, label
-    restore   sources, number, and the label of the data that is set aside
+Only that container has the site's mounts, and the right to give files to their owners. `Copier` runs in the warden and
+starts it. `main` runs inside it, with a request as its argument.
 """
 
 from __future__ import annotations
@@ -14,13 +10,13 @@ import contextlib
 import json
 import socket
 import sys
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from docker.types import LogConfig
 
-from rosterd_node.lock.snapshots import FOLDER, Label, Store
+from rosterd_node.lock import protocol
+from rosterd_node.lock.snapshots import FOLDER, Store
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -28,62 +24,82 @@ if TYPE_CHECKING:
     from docker import APIClient
 
 MODULE = "rosterd_node.lock.copier"
+"""The copier has the warden's own image, so both are always of one release."""
 
 
 class HalfRestored(Exception):
-    """No container may start on the data."""
+    """A restore cannot be finished now, so no container may start on the data."""
 
 
 class Copier:
     def __init__(self, api: APIClient, project_folder: Path) -> None:
-        self._api, self._folder = api, project_folder / FOLDER
-        self._name, self._store = f"rosterd-copier-{project_folder.name}", Store(self._folder, {})
+        self._api = api
+        self._folder = project_folder / FOLDER
+        self._container_name = f"rosterd-copier-{project_folder.name}"
+        self._store = Store(self._folder, {})
 
-    def obey(self, order: dict[str, Any]) -> dict[str, object]:
-        """Return only once the live data is whole, also with an error. Raises HalfRestored."""
+    def execute(self, request: protocol.SnapshotRequest) -> protocol.SnapshotResult:
+        """Carry out a request. Even after an error, this returns only if the live data is whole. Raises HalfRestored."""
         self._folder.mkdir(exist_ok=True)
-        error = "" if order["action"] == "list" else self._run(order)
-        if self.make_whole():
-            error = ""
-        return {"error": error, "copies": [asdict(copy) for copy in self._store.copies()]}
+        match request:
+            case protocol.ListSnapshots():
+                error = ""
+            case protocol.UnknownAction(action):
+                error = f"this host cannot {action} a snapshot: run `rosterctl setup`"
+            case _:
+                error = self._run(request)
+        if self.finish_restore():
+            error = ""  # the restore has succeeded at the second attempt
+        return protocol.SnapshotResult(error, self._store.copies())
 
-    def make_whole(self) -> bool:
+    def finish_restore(self) -> bool:
         """Finish a restore that was cut short, and return whether there was one. Raises HalfRestored."""
         if not self._folder.exists():
             return False
-        for earlier in self._api.containers(all=True, filters={"name": f"^/?{self._name}$"}):
+        for earlier in self._api.containers(all=True, filters={"name": f"^/?{self._container_name}$"}):
             self._api.remove_container(earlier["Id"], force=True)
-        if (copy := self._store.unfinished()) is None:
+        copy = self._store.unfinished()
+        if copy is None:
             return False
-        if error := self._run({"action": "finish", "sources": copy.sources}):
+        if error := self._run(protocol.FinishRestore(copy.sources)):
             raise HalfRestored(f"{copy.site} stays stopped until snapshot {copy.number} is restored in full: {error}")
         return True
 
-    def _run(self, order: dict[str, Any]) -> str:
-        """Return the error, if there is one."""
+    def _run(self, request: protocol.CopierRequest) -> str:
+        """Run the copier's container to its end. Return its error, which is empty after a success."""
         try:
-            if order["action"] != "measure":
-                self._require_unused(order["sources"], allows_readers=order["action"] == "take")
-            container = self._create(order)
+            if not isinstance(request, protocol.MeasureSnapshot):
+                self._require_unused(request.sources, allows_readers=not _writes_live_data(request))
+            container = self._create(request)
             self._api.start(container)
-            exit_code = self._api.wait(container, timeout=None)["StatusCode"]
-            last_words = self._api.logs(container, tail=1).decode(errors="replace").strip() if exit_code else ""
-        except OSError as error:
-            return str(error)
+            error = self._wait_for(container)
+        except OSError as failure:
+            return str(failure)
         with contextlib.suppress(OSError):  # it may have been pruned
             self._api.remove_container(container)
-        return (last_words or f"copying has ended with code {exit_code}") if exit_code else ""
+        return error
+
+    def _wait_for(self, container: str) -> str:
+        exit_code = self._api.wait(container, timeout=None)["StatusCode"]
+        if exit_code == 0:
+            return ""
+        last_line: str = self._api.logs(container, tail=1).decode(errors="replace").strip()
+        return last_line or f"copying has ended with code {exit_code}"
 
     def _require_unused(self, sources: Sequence[str], *, allows_readers: bool) -> None:
+        """Raise OSError if a running container has mounted one of the sources, or a part of one."""
         for container in self._api.containers(all=False):
             for mount in container["Mounts"] or ():
-                source = Path(mount.get("Name") or mount["Source"])
-                if any(map(source.is_relative_to, sources)) and (mount["RW"] or not allows_readers):
-                    raise OSError(f"{container['Names'][0].lstrip('/')} runs on {source}: stop that container")
+                mounted = Path(mount.get("Name") or mount["Source"])
+                has_data = any(mounted.is_relative_to(source) for source in sources)
+                is_allowed = allows_readers and not mount["RW"]
+                if has_data and not is_allowed:
+                    name = container["Names"][0].lstrip("/")
+                    raise OSError(f"{name} runs on {mounted}: stop that container")
 
-    def _create(self, order: dict[str, Any]) -> str:
-        mode = "rw" if order["action"] in ("restore", "finish") else "ro"
-        binds = [f"{source}:{path}:{mode}" for source, path in _mount_points(order["sources"]).items()]
+    def _create(self, request: protocol.CopierRequest) -> str:
+        mode = "rw" if _writes_live_data(request) else "ro"
+        binds = [f"{source}:{path}:{mode}" for source, path in _mount_points(request.sources).items()]
         config = self._api.create_host_config(
             binds=[f"{self._folder}:/{FOLDER}", *binds],
             network_mode="none",
@@ -92,42 +108,58 @@ class Copier:
             log_config=LogConfig(type="json-file"),
         )
         image = self._api.inspect_container(socket.gethostname())["Image"]
-        entrypoint = ["python", "-m", MODULE, json.dumps(order)]
-        return str(self._api.create_container(image, name=self._name, entrypoint=entrypoint, host_config=config)["Id"])
+        entrypoint = ["python", "-m", MODULE, json.dumps(protocol.snapshot_request_fields(request))]
+        created = self._api.create_container(
+            image, name=self._container_name, entrypoint=entrypoint, host_config=config
+        )
+        return str(created["Id"])
+
+
+def _writes_live_data(request: protocol.CopierRequest) -> bool:
+    return isinstance(request, protocol.RestoreSnapshot | protocol.FinishRestore)
 
 
 def _mount_points(sources: Sequence[str]) -> dict[str, Path]:
+    """Return where each volume or path is mounted in the copier's container."""
     return {source: Path(f"/live/{index}") for index, source in enumerate(sources)}
 
 
+# --- inside the copier's container -------------------------------------------------------------------------------
+
+
+def carry_out(message: dict[str, Any], folder: Path, live: Mapping[str, Path]) -> None:
+    """Carry out a request on the snapshots in `folder`. `live` says where each source is mounted. Raises OSError."""
+    _refuse_inner_mounts(live)
+    store = Store(folder, live)
+    match protocol.parse_snapshot_request(message):
+        case protocol.MeasureSnapshot():
+            store.require_room()
+        case protocol.TakeSnapshot(label=label):
+            store.take(label)
+        case protocol.RestoreSnapshot(number=number, label=label):
+            store.restore(number, label)
+        case protocol.FinishRestore():
+            store.finish()
+        case other:
+            raise OSError(f"the copier cannot {other.action} a snapshot")
+
+
 def _refuse_inner_mounts(live: Mapping[str, Path]) -> None:
-    """A restore would empty another file system, and could never delete its mount point."""
-    points = [Path(line.split()[1]) for line in Path("/proc/mounts").read_text(errors="replace").splitlines()]
+    """Raise OSError if a source has a mount point within it.
+
+    A restore would empty the other file system, and could never delete its mount point.
+    """
+    mounts = Path("/proc/mounts").read_text(errors="replace").splitlines()
+    points = [Path(line.split()[1]) for line in mounts]
     for source, path in live.items():
         if any(path in point.parents for point in points):
             raise OSError(f"another file system is mounted within {source}: mount that elsewhere")
 
 
-def carry_out(order: dict[str, Any], folder: Path, live: Mapping[str, Path]) -> None:
-    _refuse_inner_mounts(live)
-    store = Store(folder, live)
-    match order["action"]:
-        case "measure":
-            store.require_room()
-        case "take":
-            store.take(Label(**order["label"]))
-        case "restore":
-            store.restore(order["number"], Label(**order["label"]))
-        case "finish":
-            store.finish()
-        case unknown:
-            raise OSError(f"this host cannot {unknown} a snapshot: run `rosterctl setup`")
-
-
 def main() -> None:
-    order = json.loads(sys.argv[1])
+    message = json.loads(sys.argv[1])
     try:
-        carry_out(order, Path("/", FOLDER), _mount_points(order["sources"]))
+        carry_out(message, Path("/", FOLDER), _mount_points(message["sources"]))
     except OSError as error:
         sys.exit(str(error))
 

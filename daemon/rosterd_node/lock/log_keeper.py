@@ -3,7 +3,7 @@
 The engine goes on sending a log that it has opened, also once the container is gone. So a removal waits only for
 the opening, and the lines are read beside the release.
 
-This is part of the guard. On a host of 0.5.0, rosterctl runs this file's text beside the guard, so it imports
+This is part of the warden. On a host of 0.5.0, rosterctl runs this file's text beside the warden, so it imports
 nothing of rosterd.
 """
 
@@ -49,7 +49,7 @@ _FRAME_HEADER = 8
 
 @dataclass(frozen=True, slots=True)
 class KeptLog:
-    """`release` has created the container, and `last_release` is the last one that it was part of."""
+    """An entry of the index. `release` has created the container, and `last_release` is the last that it was in."""
 
     id: str
     name: str
@@ -66,17 +66,26 @@ class KeptLog:
 
 
 def logs_in(index: bytes) -> list[KeptLog]:
-    """The oldest is first. A damaged index has none."""
+    """Return the entries of an index, the oldest first. A damaged index has none."""
     names = [field.name for field in fields(KeptLog)]
+    logs = []
     try:
-        return [KeptLog(*(entry[name] for name in names)) for entry in json.loads(index)["logs"]]
+        for entry in json.loads(index)["logs"]:
+            known_fields = {name: entry[name] for name in names}
+            logs.append(KeptLog(**known_fields))
     except (ValueError, LookupError, TypeError):
         return []
+    return logs
 
 
 def worth_keeping(logs: Sequence[KeptLog], oldest_release: int, now: float) -> list[KeptLog]:
-    """`oldest_release` is the first to which a rollback can return."""
-    kept = [log for log in logs if log.last_release >= oldest_release or now < log.removed_at + MIN_AGE_S]
+    """Return the logs that stay, within the limits. `oldest_release` is the first to which a rollback can return."""
+    kept = []
+    for log in logs:
+        is_in_history = log.last_release >= oldest_release
+        is_recent = now < log.removed_at + MIN_AGE_S
+        if is_in_history or is_recent:
+            kept.append(log)
     while len(kept) > MAX_LOGS or sum(log.size for log in kept) > MAX_TOTAL_BYTES:
         del kept[0]
     return kept
@@ -84,7 +93,9 @@ def worth_keeping(logs: Sequence[KeptLog], oldest_release: int, now: float) -> l
 
 def end_of(lines: Iterable[bytes]) -> tuple[bytes, bool]:
     """Return the last lines that fit, and whether there were more."""
-    end, size, is_cut = deque[bytes](), 0, False
+    end: deque[bytes] = deque()
+    size = 0
+    is_cut = False
     for line in lines:
         end.append(line)
         size += len(line)
@@ -95,40 +106,45 @@ def end_of(lines: Iterable[bytes]) -> tuple[bytes, bool]:
 
 
 class LogKeeper:
-    """No failure reaches the caller. `rosterctl logs` says which logs are missing."""
+    """Copies logs in the background. No failure reaches the caller: `rosterctl logs` says which logs are missing."""
 
     def __init__(self, api: docker.APIClient, history: Path) -> None:
-        self._api, self._history, self._folder = api, history, history.with_name(FOLDER)
+        self._api = api
+        self._history = history
+        self._folder = history.with_name(FOLDER)
         self._readers: list[threading.Thread] = []
         self._storing = threading.Lock()
 
     def keep(self, container: str) -> None:
-        """Return as soon as the stopped container may be removed."""
+        """Begin to copy a stopped container's log, and return as soon as the container may be removed."""
+        is_removable = threading.Event()
 
         def read() -> None:
             with contextlib.suppress(OSError, HTTPError, ValueError, LookupError):
-                self._copy(container, may_go)
-            may_go.set()
+                self._copy(container, is_removable)
+            is_removable.set()
 
-        may_go, reader = threading.Event(), threading.Thread(target=read, daemon=True)
+        reader = threading.Thread(target=read, daemon=True)
         reader.start()
-        if may_go.wait(OPEN_WITHIN_S):  # a log driver that hangs is not waited for again
+        if is_removable.wait(OPEN_WITHIN_S):  # a log driver that hangs is not waited for again
             self._readers.append(reader)
 
     def finish(self) -> None:
+        """Wait a short while for the copies that are under way."""
         give_up_at = time.monotonic() + FINISH_WITHIN_S
         for reader in self._readers:
             reader.join(max(0, give_up_at - time.monotonic()))
 
-    def _copy(self, container: str, may_go: threading.Event) -> None:
+    def _copy(self, container: str, is_removable: threading.Event) -> None:
         inspected = self._api.inspect_container(container)
-        if inspected["State"]["Status"] == "created":
+        if inspected["State"]["Status"] == "created":  # it has never run
             return
         history = self._history.read_bytes()
         with self._opened(container) as stream:
-            may_go.set()
+            is_removable.set()
             text, is_cut = end_of(_lines_of(stream, has_terminal=inspected["Config"].get("Tty", False)))
-        content, releases = gzip.compress(text, compresslevel=1), json.loads(history)["releases"]
+        content = gzip.compress(text, compresslevel=1)
+        releases = json.loads(history)["releases"]
         labels = inspected["Config"]["Labels"]
         release = int(labels.get("org.rosterd.release", 0)) or None
         log = KeptLog(
@@ -141,12 +157,13 @@ class LogKeeper:
             size=len(content),
             is_cut=is_cut,
         )
+        rollback_targets = [entry["number"] for entry in releases if entry["project"]]
         with self._storing:
-            self._store(log, content, min((entry["number"] for entry in releases if entry["project"]), default=0))
+            self._store(log, content, oldest_release=min(rollback_targets, default=0))
 
     @contextlib.contextmanager
     def _opened(self, container: str) -> Iterator[io.BufferedIOBase]:
-        """The SDK would read the log of a container with a terminal byte by byte."""
+        """Yield the stream of a container's log. With a terminal, the SDK would read it byte by byte."""
         url = f"{self._api.base_url}/v{self._api.api_version}/containers/{container}/logs"
         params = {"stdout": 1, "stderr": 1, "timestamps": 1, "tail": MAX_LINES + 1}
         with self._api.get(url, params=params, stream=True) as response:
@@ -155,20 +172,24 @@ class LogKeeper:
             yield io.BufferedReader(response.raw)
 
     def _store(self, new: KeptLog, content: bytes, oldest_release: int) -> None:
+        """Add a log if the disk has room for it, and delete every file that the new index does not name."""
         self._folder.mkdir(mode=0o700, exist_ok=True)
         index = self._folder / INDEX
         logs = logs_in(index.read_bytes()) if index.exists() else []
         if shutil.disk_usage(self._folder).free >= MIN_FREE_BYTES + new.size:
             _write(self._folder / new.file, content)
-            logs = [*(log for log in logs if log.id != new.id), new]
+            logs = [log for log in logs if log.id != new.id]
+            logs.append(new)
         logs = worth_keeping(logs, oldest_release, new.removed_at)
-        for file in set(self._folder.iterdir()) - {index, *(self._folder / log.file for log in logs)}:
-            file.unlink()
+        needed = {INDEX} | {log.file for log in logs}
+        for file in list(self._folder.iterdir()):
+            if file.name not in needed:
+                file.unlink()
         _write(index, json.dumps({"logs": [asdict(log) for log in logs]}).encode())
 
 
 def _lines_of(stream: io.BufferedIOBase, *, has_terminal: bool) -> Iterator[bytes]:
-    """Without a terminal, the engine sends each line as a frame, whose header ends with the length."""
+    """Yield a log's lines. Without a terminal, each comes as a frame, whose header ends with its length."""
     if has_terminal:
         while line := stream.readline(MAX_BYTES):
             yield line
@@ -178,13 +199,14 @@ def _lines_of(stream: io.BufferedIOBase, *, has_terminal: bool) -> Iterator[byte
 
 
 def _last_release(created_by: int | None, newest: dict[str, Any]) -> int:
+    """Return the last release of which a container that is removed now was a part."""
     number: int = newest["number"]
     is_replaced_by_it = newest["outcome"] in ("unfinished", "finishing") and created_by != number
     return number - 1 if is_replaced_by_it else number
 
 
 def _write(file: Path, content: bytes) -> None:
-    """A log is not worth a wait for the disk."""
+    """Replace a file in one step. It is not flushed, since a log is not worth a wait for the disk."""
     draft = file.with_suffix(".new")
     draft.touch(mode=0o600)
     draft.write_bytes(content)
@@ -192,7 +214,7 @@ def _write(file: Path, content: bytes) -> None:
 
 
 def main() -> None:
-    """Answer each container's id with a line, until an empty line comes."""
+    """Keep the log of each container whose id comes as a line, and respond with a line. An empty line is the end."""
     keeper = LogKeeper(docker.from_env().api, Path(sys.argv[1]))
     while container := sys.stdin.readline().strip():
         keeper.keep(container)

@@ -31,16 +31,20 @@ FOLDER = "snapshots"
 RESTORING = "restoring"
 ABOUT = "about.json"
 
-BEFORE_RELEASE, OF_FAILED_RELEASE, BEFORE_RESTORE = "release", "failed", "restore"
+# The reasons for a snapshot.
+BEFORE_RELEASE = "release"
+OF_FAILED_RELEASE = "failed"
+BEFORE_RESTORE = "restore"
+
 KEPT = {BEFORE_RELEASE: 3, OF_FAILED_RELEASE: 1, BEFORE_RESTORE: 3}
-"""For each site. They are counted apart, so that no release deletes the writes that a person has set aside."""
+"""How many a site keeps. Each reason has its own count, so that no release deletes what a person has set aside."""
 
 SPARE_BYTES = 100_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class Label:
-    """`release` has last run on the data; it is None if that is not known."""
+    """What a new snapshot is of, and why it is taken. `release` has last run on the data, or is None if unknown."""
 
     site: str
     reason: str
@@ -49,7 +53,10 @@ class Label:
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """`sources` are names of volumes, and paths of the host."""
+    """A snapshot that exists. `sources` are names of volumes, and paths of the host.
+
+    The fields after `number` are those of about.json. 0.6.0 cannot read that file if it has any other.
+    """
 
     number: int
     site: str
@@ -61,8 +68,10 @@ class Copy:
 
 
 def outdated(copies: Sequence[Copy], label: Label, coming: int = 0) -> list[Copy]:
-    alike = [copy for copy in copies if (copy.site, copy.reason) == (label.site, label.reason)]
-    return alike[: max(0, len(alike) + coming - KEPT[label.reason])]
+    """Return the oldest snapshots of a site and a reason that exceed the limit, once `coming` more are taken."""
+    alike = [copy for copy in copies if copy.site == label.site and copy.reason == label.reason]
+    excess = len(alike) + coming - KEPT[label.reason]
+    return alike[: max(0, excess)]
 
 
 def megabytes(size: int) -> str:
@@ -70,13 +79,19 @@ def megabytes(size: int) -> str:
 
 
 class Store:
-    """`live` says where each source is mounted. Nothing else may write there meanwhile. All methods raise OSError."""
+    """The snapshots in a folder. All methods raise OSError.
+
+    `live` says where each source is mounted. Nothing else may write there while a snapshot is taken or restored.
+    """
 
     def __init__(self, folder: Path, live: Mapping[str, Path]) -> None:
-        self._folder, self._live = folder, live
-        self._partial, self._marker = folder / "partial", folder / RESTORING
+        self._folder = folder
+        self._live = live
+        self._partial = folder / "partial"
+        self._marker = folder / RESTORING
 
     def copies(self) -> list[Copy]:
+        """Return all whole snapshots, the newest last."""
         numbers = sorted(int(about.parent.name) for about in self._folder.glob(f"[0-9]*/{ABOUT}"))
         return [self.copy(number) for number in numbers]
 
@@ -84,29 +99,38 @@ class Store:
         return Copy(number, **json.loads((self._folder / str(number) / ABOUT).read_bytes()))
 
     def unfinished(self) -> Copy | None:
-        """The answer holds after a power cut too. A marker that came back would undo later writes."""
+        """Return the snapshot that is half restored, if there is one.
+
+        The folder is flushed first: a deleted marker that came back after a power cut would undo later writes.
+        """
         descriptor = os.open(self._folder, os.O_RDONLY)
         try:
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
-        return self.copy(int(self._marker.read_text())) if self._marker.exists() else None
+        if not self._marker.exists():
+            return None
+        return self.copy(int(self._marker.read_text()))
 
     def require_room(self) -> None:
-        """For a snapshot, and for setting the data aside afterwards. The site may still run."""
+        """Require room for a snapshot, and for a second one if the release fails. The site may still run."""
         _run("rm", "-rf", self._partial)
         _require_room(self._folder, 2 * _size_of(self._live.values()))
         _flush(self._folder)  # now, so that the site's pause does not wait for the images that have just arrived
 
     def take(self, label: Label) -> None:
+        """Take a snapshot of the live data, and delete those that it outdates."""
         self._add(label)
         self._prune(label)
 
     def restore(self, number: int, aside: Label) -> None:
-        saved = self._saved(self.copy(number))
+        """Set the live data aside as a new snapshot, and then replace it with that of snapshot `number`."""
+        saved = self._saved_paths(self.copy(number))
         for path in saved.values():
             path.lstat()  # raises if somebody has deleted it
-        growth = sum(max(0, _size_of([path]) - _size_of([live])) for live, path in saved.items())
+        growth = 0
+        for live, path in saved.items():
+            growth += max(0, _size_of([path]) - _size_of([live]))
         for live in saved:
             _require_room(live, growth)
         self._add(aside, reserved=growth)
@@ -116,20 +140,24 @@ class Store:
             self._prune(aside)
 
     def finish(self) -> None:
-        if (copy := self.unfinished()) is None:
+        """Copy the snapshot that the marker names over the live data. This may be repeated after a crash."""
+        copy = self.unfinished()
+        if copy is None:
             return
-        for live, path in self._saved(copy).items():
+        for live, path in self._saved_paths(copy).items():
             _run("find", live, "-mindepth", "1", "-delete")  # a mount itself cannot be replaced
             _copy(path, live)
             _flush(live)
         self._marker.unlink()
         _flush(self._folder)
 
-    def _saved(self, copy: Copy) -> dict[Path, Path]:
+    def _saved_paths(self, copy: Copy) -> dict[Path, Path]:
+        """Return, by the live path of each source, where a snapshot has its copy."""
         folder = self._folder / str(copy.number)
         return {self._live[source]: folder / str(index) for index, source in enumerate(copy.sources)}
 
     def _add(self, label: Label, reserved: int = 0) -> None:
+        """Write a new snapshot, which gets its number only once it is whole. `reserved` bytes have to stay free."""
         _run("rm", "-rf", self._partial)
         size = _size_of(self._live.values())
         _require_room(self._folder, size + reserved)
@@ -148,6 +176,7 @@ class Store:
         _flush(self._folder)
 
     def _prune(self, label: Label) -> None:
+        """Delete the outdated snapshots. Each loses its number first, so that none is ever seen half deleted."""
         for copy in outdated(self.copies(), label):
             (self._folder / str(copy.number)).rename(self._partial)
             _flush(self._folder)
@@ -155,7 +184,7 @@ class Store:
 
 
 def _size_of(paths: Collection[Path]) -> int:
-    """The exit code of `du` does not count, since a running site deletes files under it."""
+    """Return the bytes that these paths take on disk. `du` may fail, since a running site deletes files under it."""
     if not paths:
         return 0
     command = ["du", "--summarize", "--block-size=1", *map(str, paths)]
@@ -164,13 +193,14 @@ def _size_of(paths: Collection[Path]) -> int:
 
 
 def _require_room(path: Path, size: int) -> None:
-    needed, free = size + SPARE_BYTES, shutil.disk_usage(path).free
+    needed = size + SPARE_BYTES
+    free = shutil.disk_usage(path).free
     if free < needed:
         raise OSError(f"it needs {megabytes(needed)}, and {megabytes(free)} are free: make room on that disk")
 
 
 def _copy(source: Path, target: Path) -> None:
-    """This keeps owners, modes, times, attributes, both kinds of links, and holes."""
+    """Copy a file or a folder with its owners, modes, times, attributes, both kinds of links, and holes."""
     _run("cp", "--archive", "--reflink=auto", "--no-target-directory", source, target)
 
 

@@ -18,16 +18,24 @@ DEFAULT_STOP_S = 10
 
 @dataclass(frozen=True, slots=True)
 class Swap:
-    """`new` are created containers. `old` has, for the id of each running one, what `revert` has to know of it."""
+    """An exchange of running containers for created ones. Its fields are part of the lock's wire format.
+
+    `old` has, by the id of each running container, its restart `policy` and `since` when it has run. `new` are ids.
+    """
 
     old: dict[str, dict[str, Any]]
     new: list[str]
 
     @classmethod
     def of(cls, api: APIClient, old: Iterable[str], new: Iterable[str]) -> Swap:
+        """Return the swap of these containers, with what a revert has to know of the old ones. It changes nothing."""
         before = {}
-        for each in map(api.inspect_container, old):
-            before[each["Id"]] = {"policy": each["HostConfig"]["RestartPolicy"], "since": each["State"]["StartedAt"]}
+        for container in old:
+            inspected = api.inspect_container(container)
+            before[inspected["Id"]] = {
+                "policy": inspected["HostConfig"]["RestartPolicy"],
+                "since": inspected["State"]["StartedAt"],
+            }
         return cls(before, list(new))
 
     def then(self, later: Swap) -> Swap:
@@ -35,6 +43,7 @@ class Swap:
         return Swap(self.old | later.old, later.new + self.new)
 
     def stop_old(self, api: APIClient) -> None:
+        """Stop the old containers, so that they stay stopped after a reboot too."""
         for container in self.old:
             # With `restart: always`, a reboot would start it beside the new one.
             api.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]
@@ -54,9 +63,11 @@ class Swap:
         self.start_old(api)
 
     def start_old(self, api: APIClient) -> None:
+        """Start the old containers that still exist, with the restart policy that they had."""
         for container, before in self.old.items():
             with contextlib.suppress(NotFound):
-                if api.inspect_container(container)["State"]["StartedAt"] == before["since"]:
+                was_started_again = api.inspect_container(container)["State"]["StartedAt"] != before["since"]
+                if not was_started_again:
                     stop(api, container)  # it may have got its signal, and be about to end
                 api.update_container(container, restart_policy=before["policy"])
                 api.start(container)
@@ -64,7 +75,8 @@ class Swap:
 
 def stop(api: APIClient, container: str) -> None:
     """Stop a container within its own grace period, which may be longer than the client's timeout."""
-    api.stop(container, timeout=api.inspect_container(container)["Config"].get("StopTimeout", DEFAULT_STOP_S))
+    grace_period_s = api.inspect_container(container)["Config"].get("StopTimeout", DEFAULT_STOP_S)
+    api.stop(container, timeout=grace_period_s)
 
 
 def remove(api: APIClient, container: str, keep_log: Callable[[str], None] | None = None) -> None:

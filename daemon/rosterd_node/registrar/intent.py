@@ -24,19 +24,29 @@ class Intent:
         """The id of the last container of each role that Docker removes after a crash too."""
 
     def note_self_removing(self, container: Container) -> None:
+        """Note a container that Docker removes when it ends, so that its role stays meant to run after a crash."""
         self._self_removing[role_of(container)] = container.id
 
     def roles(self, containers: Collection[Container], stopped: Ids[str]) -> list[str]:
-        """`stopped` has the containers that got their stop signal after their last start."""
-        labelled = [each for each in containers if labels_of(each)]
-        succeeded = {role_of(each) for each in labelled if each.id not in self._self_removing.values()}
-        self._self_removing = {
-            role: known for role, known in self._self_removing.items() if known not in stopped and role not in succeeded
-        }
-        meant = {role_of(each) for each in labelled if each.id not in stopped}
+        """Return the roles that are meant to run.
+
+        `stopped` has the containers that got their stop signal after their last start.
+        """
+        labelled = [container for container in containers if labels_of(container)]
+        self._forget_ended(labelled, stopped)
+        meant = {role_of(container) for container in labelled if container.id not in stopped}
         return sorted(meant | self._self_removing.keys())
+
+    def _forget_ended(self, labelled: Collection[Container], stopped: Ids[str]) -> None:
+        """Forget each self-removing container that was stopped on request, or whose role has another container."""
+        known_ids = set(self._self_removing.values())
+        roles_with_successor = {role_of(container) for container in labelled if container.id not in known_ids}
+        for role, container_id in list(self._self_removing.items()):
+            if container_id in stopped or role in roles_with_successor:
+                del self._self_removing[role]
 
 
 def stopped_roles(containers: Collection[Container], meant: Collection[str]) -> list[str]:
     """Return the roles that are not meant to run, but could be started again."""
-    return sorted({role_of(each) for each in containers if labels_of(each)}.difference(meant))
+    present = {role_of(container) for container in containers if labels_of(container)}
+    return sorted(present.difference(meant))

@@ -1,6 +1,6 @@
 """Runs rosterctl's releases in virtual time, on hosts that exist only in memory.
 
-The releaser, the lock's guard and the state machine of a site's deploy are the real ones.
+The releaser, the lock's warden and the state machine of a site's deploy are the real ones.
 
     scheduler   threads, clocks and signals
     docker      one host's Docker; tests/support/engine_contract.py compares it with a real one

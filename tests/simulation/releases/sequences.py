@@ -242,7 +242,7 @@ class Sequence:
         if not world.web2.is_reachable:
             self._go_on_without_web2()
         self.log.append(f"# in reach: {[machine.name for machine in world.reachable]}")
-        world.wait(70)  # until a guard that has heard nothing frees the lock
+        world.wait(70)  # until a warden that has heard nothing frees the lock
 
     # --- laws ------------------------------------------------------------------------------------------------------
 
