@@ -42,6 +42,7 @@ _PROGRAMS: Final = (
     "rosterd",
 )
 """A command is logged as the first of these with which it begins."""
+_SCRIPT: Final = "rosterd-host"
 _COMPOSE_COMMANDS: Final = ("build", "config", "run", "up", "version")
 
 _METHODS: Final = ("DELETE", "GET", "HEAD", "POST", "PUT")
@@ -104,16 +105,10 @@ def register_engine(docker_host: str, url: str) -> None:
 # --- steps ---------------------------------------------------------------------------------------------------------
 
 
-def program(
-    command: Sequence[str], environ: Mapping[str, str] | None = None
-) -> contextlib.AbstractContextManager[Outcome]:
-    """Log a program of this machine that runs during the block. Its host is the engine that `environ` names."""
-    return named_program(_command_name(command), environ)
-
-
 @contextlib.contextmanager
-def named_program(name: LiteralString, environ: Mapping[str, str] | None = None) -> Iterator[Outcome]:
-    """Log a program as `program` does, but under this name. Its start has a line too, since it may run for long."""
+def program(command: Sequence[str], environ: Mapping[str, str] | None) -> Iterator[Outcome]:
+    """Log the start and the end of a program of this machine. Its host is the engine that `environ` leads to."""
+    name = _command_name(command)
     url = _state.engine_urls.get((environ or {}).get("DOCKER_HOST", ""), "")
     _write("program.started", host=_host_name(url), command=name)
     with _step("program.ended", url, "exit_code", command=name) as outcome:
@@ -122,6 +117,7 @@ def named_program(name: LiteralString, environ: Mapping[str, str] | None = None)
 
 @contextlib.contextmanager
 def ssh(url: str, purpose: LiteralString) -> Iterator[Outcome]:
+    """Log the start and the end of a run of `ssh`."""
     _write("ssh.started", host=_host_name(url), purpose=purpose)
     with _step("ssh.ended", url, "exit_code", purpose=purpose) as outcome:
         yield outcome
@@ -167,9 +163,9 @@ def ignored_error(reason: LiteralString, error: BaseException) -> None:
     _write("error.ignored", reason=reason, error=_error_name(error), at=_stack(error))
 
 
-def fatal_error(error: BaseException) -> None:
-    """Log the error that ends the command."""
-    _write("error.fatal", error=_error_name(error), at=_stack(error))
+def reported_error(error: BaseException) -> None:
+    """Log an error whose text the user gets, or that is unexpected."""
+    _write("error.reported", error=_error_name(error), at=_stack(error))
 
 
 def causes(error: BaseException) -> list[BaseException]:
@@ -212,6 +208,9 @@ def _known(word: str | None, table: Sequence[str]) -> str:
 
 
 def _command_name(command: Sequence[str]) -> str:
+    """Return a command's program and subcommand, without any option or argument."""
+    if any(word.endswith(f"/{_SCRIPT}") for word in command[:2]):
+        return _SCRIPT
     for name in _PROGRAMS:
         words = name.split()
         if list(command[: len(words)]) != words:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
 
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.jobs import open_process, run_process
 from rosterd_ctl.read_ahead import ReadAhead
 
 if TYPE_CHECKING:
@@ -31,17 +32,20 @@ class _CheckedFile(io.FileIO):
 
 
 def check_writes() -> None:
-    """Make a failed write a CtlError. An OSError would pass for a lost connection."""
+    """Make each failed write to standard output a CtlError, which says that the output is incomplete."""
     if sys.stdout:
         file = io.BufferedWriter(_CheckedFile(sys.stdout.fileno(), "w", closefd=False))
         sys.stdout = io.TextIOWrapper(file, sys.stdout.encoding, sys.stdout.errors, line_buffering=True)
 
 
 def relay(command: Sequence[str], environ: Mapping[str, str], stdin: IO[bytes] | None = None) -> int:
-    """Run a command, and write its output. `docker` may exit with 0 although its own writes have failed."""
+    """Run a command, write its output, and return its exit code.
+
+    The output passes through this process, since `docker` may exit with 0 although its own writes have failed.
+    """
     if sys.stdout.isatty():
-        return subprocess.call(command, env=environ, stdin=stdin)
-    with subprocess.Popen(command, env=environ, stdin=stdin, stdout=subprocess.PIPE) as process:
+        return run_process(command, environ, stdin=stdin).returncode
+    with open_process(command, environ, stdin=stdin, stdout=subprocess.PIPE) as process:
         try:
             for chunk in ReadAhead(cast("io.BufferedReader", process.stdout).fileno()):
                 sys.stdout.buffer.write(chunk)

@@ -18,7 +18,9 @@ CHUNK: Final = 2**16
 FREE_BYTES: Final = 2**23
 """So much is read ahead at full speed."""
 MIN_BYTES_PER_S: Final = 2**20
+"""Beyond that, the stream goes on at this speed, however slow the reader is."""
 MAX_BYTES: Final = 2**30
+"""With more than this in memory, the output fails."""
 
 
 class ReadAhead:
@@ -28,7 +30,7 @@ class ReadAhead:
         self._max_bytes = max_bytes
         self._chunks: deque[bytes] = deque()
         self._size = 0
-        self._has_overflown = False
+        self._has_overflowed = False
         self._changed = threading.Condition()
         threading.Thread(target=self._read, args=(os.dup(descriptor),), daemon=True).start()
 
@@ -37,9 +39,10 @@ class ReadAhead:
             yield chunk
 
     def _take(self) -> bytes:
+        """Wait for the next chunk, which is empty at the end. Raises CtlError."""
         with self._changed:
             self._changed.wait_for(lambda: self._chunks)
-            if self._has_overflown:
+            if self._has_overflowed:
                 raise CtlError("the output is incomplete, since its reader is too slow: write it to a file first")
             chunk = self._chunks.popleft()
             self._size -= len(chunk)
@@ -48,14 +51,16 @@ class ReadAhead:
 
     def _read(self, descriptor: int) -> None:
         with open(descriptor, "rb", buffering=0) as source:
-            while not self._has_overflown and (chunk := source.read(CHUNK)):
+            while not self._has_overflowed and (chunk := source.read(CHUNK)):
                 self._put(chunk)
         self._put(b"")
 
     def _put(self, chunk: bytes) -> None:
+        """Add a chunk. If the reader is far behind, wait for it, but only as long as the lowest speed allows."""
         with self._changed:
             self._chunks.append(chunk)
             self._size += len(chunk)
-            self._has_overflown = self._size > self._max_bytes
+            self._has_overflowed = self._size > self._max_bytes
             self._changed.notify()
-            self._changed.wait_for(lambda: self._size < FREE_BYTES, len(chunk) / MIN_BYTES_PER_S)
+            longest_pause_s = len(chunk) / MIN_BYTES_PER_S
+            self._changed.wait_for(lambda: self._size < FREE_BYTES, longest_pause_s)

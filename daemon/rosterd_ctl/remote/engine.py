@@ -20,22 +20,27 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 from docker.utils import kwargs_from_env, parse_repository_tag
-from requests import PreparedRequest, Response
+from docker.utils.socket import SocketError
+from requests import PreparedRequest, RequestException, Response
 from requests.adapters import BaseAdapter
 from urllib3.exceptions import HTTPError
 
 from rosterd_ctl import log
-from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.console import print_message
+from rosterd_ctl.errors import CtlError, LocalFault, Refused
 from rosterd_ctl.hints import docker_on
-from rosterd_ctl.jobs import run
+from rosterd_ctl.jobs import run, run_process
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh
 from rosterd_ctl.remote.conversation import Conversation, Program
 from rosterd_node.hosts.containers import PROXY_VARIABLES
 
-FAILURES: Final = (CtlError, DockerException, HTTPError, OSError)
-"""What any call to an engine may raise."""
+_CONNECTION_ERRORS: Final = (RequestException, HTTPError, ConnectionError, TimeoutError)
+FAILURES: Final = (CtlError, DockerException, *_CONNECTION_ERRORS)
+"""What any call to an engine may raise. Any other OSError is a fault of this machine, or of our code."""
+_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC)
+"""The libraries report these as a lost connection too."""
 
 TIMEOUT_S: Final = 120
 LOAD_TIMEOUT_S: Final = 3600
@@ -48,19 +53,21 @@ _WHERE: Final = "Rosterctl-Host"
 
 
 class _OnePool(UnixHTTPAdapter):
-    """The SDK's adapter keeps connections for each URL. A new one costs a round trip, or even a session of ssh."""
+    """Shares connections among all URLs, unlike the SDK's. A new one costs a round trip, or even a session of ssh."""
 
     def get_connection(self, url: str | bytes, proxies: object = None) -> UnixHTTPConnectionPool:  # noqa: ARG002
         return super().get_connection("")
 
 
 class _Client(docker.APIClient):
-    """Names its host in every error, since most calls go to several hosts at once."""
+    """Logs every call, and names its host in every error, since most calls go to several hosts at once."""
 
-    where = ""
+    def __init__(self, url: str, environ: Mapping[str, str]) -> None:
+        self._user_url = url
+        super().__init__(timeout=TIMEOUT_S, **kwargs_from_env(environ))
 
     def create_container(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401
-        """The SDK would add the proxy of this machine's client, with its password."""
+        """Create a container without the proxy of this machine's client, which the SDK adds with its password."""
         options["use_config_proxy"] = False
         return super().create_container(*arguments, **options)
 
@@ -72,18 +79,20 @@ class _Client(docker.APIClient):
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # noqa: ANN401
         if "/images/load" in request.path_url:
             options["timeout"] = LOAD_TIMEOUT_S
-        try:
-            response = super().send(request, **options)
-        except OSError as error:
-            error.add_note(self.where)
-            raise
-        response.headers[_WHERE] = self.where
+        with log.engine_call(self._user_url, request.method, request.path_url) as outcome:
+            try:
+                response = super().send(request, **options)
+            except OSError as error:
+                error.add_note(_title(self._user_url))
+                raise
+            outcome.code = response.status_code
+        response.headers[_WHERE] = _title(self._user_url)
         return response
 
 
 @dataclass(frozen=True, slots=True)
 class Engine:
-    """`environ` makes the command `docker` use it."""
+    """A connected engine. `environ` makes the command `docker` use it, and `url` is the user's name for it."""
 
     api: docker.APIClient
     environ: Mapping[str, str]
@@ -94,6 +103,7 @@ class Engine:
         return f"linux/{self.api.version()['Arch']}"
 
     def now(self) -> float:
+        """Return the time by the host's own clock."""
         return datetime.fromisoformat(self.api.info()["SystemTime"]).timestamp()
 
     def inspect_image(self, name: str) -> Document:
@@ -113,9 +123,11 @@ class Engine:
 
     def create(self, document: Document, service: str, total: int) -> None:
         """Have Compose create containers until a service has `total`."""
-        compose.create(self.environ, document, service, total)
+        with reporting_local_faults():
+            compose.create(self.environ, document, service, total)
 
     def validation_error(self, document: Document) -> str:
+        """Return why Compose cannot read a document; empty if it can."""
         return compose.validation_error(self.environ, document)
 
     def tag(self, image: str, name: str) -> None:
@@ -128,22 +140,39 @@ class Engine:
             self.api.remove_image(name)
 
     def archive(self, container: str, path: str) -> bytes | None:
+        """Return a file or a folder of a container as a tar archive, or None if it is missing."""
         try:
-            return b"".join(self.api.get_archive(container, path)[0])
+            chunks, _ = self.api.get_archive(container, path)
+            return b"".join(chunks)
         except NotFound:
             return None
 
     def read(self, container: str, path: str) -> bytes | None:
         """Return a file of a container, which need not run."""
         archive = self.archive(container, path)
-        return None if archive is None else next(iter(files_in(archive).values()), None)
+        if archive is None:
+            return None
+        return next(iter(files_in(archive).values()), None)
 
     def execute(self, container: str, command: Sequence[str]) -> tuple[int, str, str]:
         """Run a command in a container, and return its exit code, output and errors."""
-        process = self.api.exec_create(container, list(command))["Id"]
-        output, errors = (each or b"" for each in self.api.exec_start(process, demux=True))
-        exit_code = self.api.exec_inspect(process)["ExitCode"]
+        with log.engine_exec(self.url, container, command) as outcome:
+            process = self.api.exec_create(container, list(command))["Id"]
+            output, errors = self._start_exec(process)
+            exit_code = outcome.code = self.api.exec_inspect(process)["ExitCode"]
         return exit_code, output.decode(errors="replace"), errors.decode(errors="replace")
+
+    def _start_exec(self, process: str) -> tuple[bytes, bytes]:
+        """Return a command's output and errors. The SDK reads them from the bare socket, which raises any OSError."""
+        try:
+            output, errors = self.api.exec_start(process, demux=True)
+        except (DockerException, RequestException):
+            raise
+        except (OSError, SocketError) as error:
+            lost = ConnectionError(str(error))
+            lost.add_note(_title(self.url))
+            raise lost from error
+        return output or b"", errors or b""
 
     def converse(self, container: str, command: Sequence[str]) -> Conversation:
         """Start a command in a container, to exchange lines with it."""
@@ -154,16 +183,19 @@ class Engine:
         return Program(["docker", "run", "--interactive", *WITHOUT_PROXY, *arguments], self.environ, end_within_s)
 
     def save(self, image: str, file: IO[bytes]) -> None:
-        """The containerd store has to be told the platform of a pulled image. A client before 28 lacks that option."""
+        """Write an image to a file, as `docker save` does. Raises CtlError."""
         found = self.inspect_image(image)
         platform = "/".join(found[key] for key in ("Os", "Architecture", "Variant") if found.get(key))
-        attempts = [[f"--platform={platform}"], []] if "Descriptor" in found else [[]]
+        attempts: list[list[str]] = [[]]
+        is_in_containerd_store = "Descriptor" in found
+        if is_in_containerd_store:  # it needs the platform of a pulled image, but a client before 28 lacks that option
+            attempts.insert(0, [f"--platform={platform}"])
         cause = ""
         for options in attempts:
             os.lseek(file.fileno(), 0, os.SEEK_SET)
             file.truncate(0)
             command = ["docker", "save", *options, image]
-            done = subprocess.run(command, env=self.environ, stdout=file, stderr=subprocess.PIPE, check=False)
+            done = run_process(command, self.environ, stdout=file, stderr=subprocess.PIPE)
             if done.returncode == 0:
                 return
             cause = done.stderr.decode(errors="replace").strip()
@@ -188,27 +220,42 @@ class Engine:
 def connect(url: str) -> Iterator[Engine]:
     """Connect to a URL, to a context by its name, or without either to the engine that `docker` uses."""
     with contextlib.ExitStack() as stack:
-        environ = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
-        environ.pop("DOCKER_DEFAULT_PLATFORM", None)  # a host runs images for its own processor
-        environ |= {"DOCKER_HOST": url} if "://" in url else _variables_of_context(url)
+        environ = _environ_for(url)
         if environ["DOCKER_HOST"].startswith("ssh://"):
-            environ["DOCKER_HOST"] = f"unix://{stack.enter_context(ssh.engine_socket(environ['DOCKER_HOST']))}"
-        if environ["DOCKER_HOST"].startswith("unix://"):
+            local_socket = stack.enter_context(ssh.engine_socket(environ["DOCKER_HOST"]))
+            environ["DOCKER_HOST"] = f"unix://{local_socket}"
+        is_socket = environ["DOCKER_HOST"].startswith("unix://")
+        if is_socket:
             environ |= {"DOCKER_TLS_VERIFY": "", "DOCKER_CERT_PATH": ""}
-        where = url or "this machine"
+        log.register_engine(environ["DOCKER_HOST"], url)
         try:
-            api = _Client(timeout=TIMEOUT_S, **kwargs_from_env(environ))
+            api = _Client(url, environ)
         except DockerException as error:
             remedy = f"see that {docker_on(url, 'ps')} works"
-            raise Refused(f"Docker does not respond at {where}: {remedy} ({error})") from None
-        api.where = where
-        if not environ["DOCKER_HOST"].startswith("unix://"):  # a firewall may forget an idle connection
+            raise Refused(f"Docker does not respond at {_title(url)}: {remedy} ({error})") from None
+        if not is_socket:  # a firewall may forget an idle connection
             api.headers["Connection"] = "close"
         yield Engine(stack.enter_context(api), environ, url)
 
 
+def _title(url: str) -> str:
+    return url or "this machine"
+
+
+def _environ_for(url: str) -> dict[str, str]:
+    """Return our variables, changed so that `docker` uses the engine of a URL or of a context."""
+    environ = dict(os.environ)
+    environ.pop("DOCKER_CONTEXT", None)
+    environ.pop("DOCKER_DEFAULT_PLATFORM", None)  # a host runs images for its own processor
+    if "://" in url:
+        return environ | {"DOCKER_HOST": url}
+    return environ | _variables_of_context(url)
+
+
 def _variables_of_context(name: str) -> dict[str, str]:
-    found = run(["docker", "context", "inspect", "--", *filter(None, [name])])
+    """Return the variables that lead to a context's engine. An empty name means the current context."""
+    names = [name] if name else []
+    found = run(["docker", "context", "inspect", "--", *names])
     if found.returncode:
         raise Refused(f"{name} is no host: write ssh://{name}, or the name of a Docker context")
     (context,) = json.loads(found.stdout)
@@ -220,24 +267,51 @@ def _variables_of_context(name: str) -> dict[str, str]:
 
 
 def files_in(archive: bytes) -> dict[str, bytes]:
+    """Return the content of each regular file of a tar archive, by name."""
+    files = {}
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        return {each.name: file.read() for each in tar if each.isfile() and (file := tar.extractfile(each))}
+        for entry in tar:
+            if entry.isfile() and (file := tar.extractfile(entry)):
+                files[entry.name] = file.read()
+    return files
+
+
+# --- failures ----------------------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def reporting_local_faults() -> Iterator[None]:
+    """Make a LocalFault of an OSError of this machine, in a block that uses its disk beside an engine.
+
+    That is one of `FAILURES`, so a release is undone, but its text blames no host.
+    """
+    try:
+        yield
+    except FAILURES:
+        raise
+    except OSError as error:
+        raise LocalFault(error) from error
 
 
 @contextlib.contextmanager
 def ignore_failure(reason: LiteralString, *kinds: type[Exception]) -> Iterator[None]:
     """Go on after a failure of the block, and log it with the reason why that is safe.
 
-    Without `kinds`, this passes over all of `FAILURES`.
+    Without `kinds`, this passes over all of `FAILURES`. It passes over a fault of this machine too, since an undo has
+    to go on, but with a warning: what follows may otherwise look like a host's failure.
     """
-    ignored = kinds or FAILURES
+    ignored = kinds or (*FAILURES, OSError)
     try:
         yield
     except ignored as error:
         log.ignored_error(reason, error)
+        if fault := _local_fault(error):
+            print_message(f"warning: {fault}")
 
 
 def describe_error(error: BaseException) -> str:
+    """Return the text for the user of Ctrl-C, of an OSError, or of one of `FAILURES`, and log where it arose."""
+    log.reported_error(error)
     if isinstance(error, CtlError):
         return str(error)
     if isinstance(error, APIError):
@@ -245,9 +319,20 @@ def describe_error(error: BaseException) -> str:
         return f"Docker on {headers.get(_WHERE, 'a host')} says: {error.explanation}"
     if isinstance(error, KeyboardInterrupt):
         return "interrupted"
-    if isinstance(error, OSError) and error.filename:
-        return f"{error.filename}: {error.strerror}"
-    if isinstance(error, OSError) and error.errno == errno.ENOSPC:
-        return f"this machine's disk is full: make room, also in {tempfile.gettempdir()}"
+    if fault := _local_fault(error):
+        return str(fault)
     where, *_ = getattr(error, "__notes__", ["a host"])
     return f"the connection to {where} is lost ({error})"
+
+
+def _local_fault(error: BaseException) -> LocalFault | None:
+    """Return the fault of this machine that an error stands for, or None if it is a host's."""
+    if isinstance(error, LocalFault):
+        return error
+    if isinstance(error, OSError) and not isinstance(error, FAILURES):
+        return LocalFault(error)
+    if isinstance(error, _CONNECTION_ERRORS):
+        for cause in log.causes(error):
+            if isinstance(cause, OSError) and cause.errno in _OUT_OF_RESOURCES:
+                return LocalFault(cause)
+    return None

@@ -20,7 +20,8 @@ def write_without_layers(saved: Path, count: int, target: IO[bytes]) -> None:
     with tarfile.open(saved) as whole, tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as short:
         (manifest,) = json.loads(_content(whole, "manifest.json"))
         layers = manifest["Layers"]
-        needed = {*layers[count:], *(_file(whole, name).name for name in layers[count:])}
+        needed = set(layers[count:])
+        needed.update(_file(whole, name).name for name in layers[count:])  # the targets of links
         for entry in whole:
             if entry.name in needed or entry.name not in layers:
                 short.addfile(entry, whole.extractfile(entry) if entry.isfile() else None)
@@ -34,10 +35,10 @@ def write_without_layers(saved: Path, count: int, target: IO[bytes]) -> None:
 def _oci_index(archive: tarfile.TarFile, manifest: Document) -> dict[str, bytes]:
     """Return the files that Docker writes only since version 25. Without them, containerd needs every layer."""
     config = _content(archive, manifest["Config"])
-    layers = [
-        {"mediaType": f"{_OCI}.layer.v1.tar", "digest": digest, "size": _file(archive, name).size}
-        for name, digest in zip(manifest["Layers"], json.loads(config)["rootfs"]["diff_ids"], strict=True)
-    ]
+    digests = json.loads(config)["rootfs"]["diff_ids"]
+    layers = []
+    for name, digest in zip(manifest["Layers"], digests, strict=True):
+        layers.append({"mediaType": f"{_OCI}.layer.v1.tar", "digest": digest, "size": _file(archive, name).size})
     head = {"schemaVersion": 2, "mediaType": f"{_OCI}.manifest.v1+json"}
     image = json.dumps(head | {"config": _descriptor("config", config), "layers": layers}).encode()
     named = _descriptor("manifest", image) | {"annotations": {"io.containerd.image.name": manifest["RepoTags"][0]}}
@@ -54,7 +55,7 @@ def _descriptor(kind: str, content: bytes) -> Document:
 
 
 def _file(archive: tarfile.TarFile, name: str) -> tarfile.TarInfo:
-    """A layer that occurs twice is a link the second time."""
+    """Return the entry that has a file's content. A layer that occurs twice is a link the second time."""
     entry = archive.getmember(name)
     if entry.issym():
         return archive.getmember(posixpath.normpath(posixpath.join(posixpath.dirname(name), entry.linkname)))

@@ -11,7 +11,6 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
-from itertools import takewhile
 from pathlib import Path
 from typing import IO, Final
 
@@ -22,7 +21,7 @@ from rosterd_ctl.console import print_message, waiting
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.engine import Engine, ignore_failure, reporting_local_faults
 from rosterd_ctl.remote.image_archive import write_without_layers
 
 IN_TRANSIT: Final = "rosterd.invalid/transit"
@@ -37,10 +36,14 @@ _BEHAVIOUR: Final = ("User", "Env", "Entrypoint", "Cmd", "WorkingDir", "ExposedP
 
 
 def fingerprint_of(inspected: Document) -> str:
-    """Engines give one image different ids, and print its empty fields differently."""
+    """Return a digest of an image's layers and behaviour, which is the same on every engine.
+
+    The id is no use for that: engines give one image different ids, and print its empty fields differently.
+    """
     config = inspected["Config"] or {}
     behaviour = {key: config[key] for key in _BEHAVIOUR if config.get(key)}
-    check = [(config.get("Healthcheck") or {}).get(key) for key in ("Test", "Interval", "Timeout", "Retries")]
+    healthcheck = config.get("Healthcheck") or {}
+    check = [healthcheck.get(key) for key in ("Test", "Interval", "Timeout", "Retries")]
     parts = (_layers_of(inspected), behaviour, check, labels_of(inspected))
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
@@ -50,6 +53,7 @@ def _layers_of(inspected: Document) -> list[str]:
 
 
 def labels_of(inspected: Document) -> dict[str, str]:
+    """Return an image's labels, without those that Compose adds to a build."""
     labels = (inspected["Config"] or {}).get("Labels") or {}
     return {key: value for key, value in labels.items() if not key.startswith("com.docker.compose.")}
 
@@ -63,6 +67,7 @@ def date_of(inspected: Document) -> str:
 
 
 def is_for(inspected: Document, platform: str) -> bool:
+    """Return whether an image is built for the processor of a platform, such as `linux/arm64`."""
     processor = platform.lower().removeprefix("linux/").partition("/")[0]
     return platform == "linux" or inspected["Architecture"] == _PROCESSORS.get(processor, processor)
 
@@ -72,8 +77,10 @@ def find(engine: Engine, fingerprint: str, likely_name: str) -> str | None:
     if engine.image(likely_name):
         return likely_name
     for listed in engine.api.images():
-        is_unverified = any(name.startswith(IN_TRANSIT) for name in listed["RepoTags"] or ())
-        if not is_unverified and (image := engine.image(listed["Id"])) and fingerprint_of(image) == fingerprint:
+        if _has_name(listed, IN_TRANSIT):
+            continue
+        image = engine.image(listed["Id"])
+        if image and fingerprint_of(image) == fingerprint:
             return str(image["Id"])
     return None
 
@@ -94,7 +101,8 @@ def ids_of_user(engine: Engine, image: str, user: str) -> tuple[int, int]:
     if not user:
         return 0, 0
     with opened(engine, image) as container:
-        passwd, group = (engine.read(container, path) or b"" for path in ("/etc/passwd", "/etc/group"))
+        passwd = engine.read(container, "/etc/passwd") or b""
+        group = engine.read(container, "/etc/group") or b""
     return ids_in(user, passwd.decode(errors="replace"), group.decode(errors="replace"))
 
 
@@ -105,7 +113,8 @@ def ids_in(user: str, passwd: str, groups: str) -> tuple[int, int]:
         if uid in (name, number):
             uid, gid = number, gid or own_group
             break
-    gid = dict(re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+)", groups)).get(gid, gid)
+    gids_by_name = dict(re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+)", groups))
+    gid = gids_by_name.get(gid, gid)
     return int(uid) if uid.isdecimal() else 0, int(gid) if gid.isdecimal() else 0
 
 
@@ -122,8 +131,10 @@ def send(source: Engine, reference: str, hosts: Mapping[str, Engine], tag: str, 
     transit = f"{IN_TRANSIT}:{secrets.token_hex(8)}"
 
     def deliver(name: str) -> None:
-        engine, error = hosts[name], ""
-        for skipped in dict.fromkeys((lacking[name], 0)):  # some engines accept only a whole archive
+        engine = hosts[name]
+        error = ""
+        attempts = [lacking[name], 0] if lacking[name] else [0]  # some engines accept only a whole archive
+        for skipped in attempts:
             try:
                 with tempfile.TemporaryFile() as archive:
                     with waiting(f"compressing {title} for {name}"):
@@ -137,7 +148,7 @@ def send(source: Engine, reference: str, hosts: Mapping[str, Engine], tag: str, 
                 engine.untag(transit)
         raise CtlError(f"{name} has not loaded {title}: {error or 'it differs there'}")
 
-    with _saved(source, image["Id"], transit, title) as saved:
+    with reporting_local_faults(), _saved(source, image["Id"], transit, title) as saved:
         in_parallel(deliver, lacking)
 
 
@@ -154,11 +165,20 @@ def tag_or_compare(source: Engine, image: Document, engine: Engine, tag: str) ->
             if fingerprint_of(other) == fingerprint_of(image):
                 engine.tag(other["Id"], tag)
                 return None
-            pairs = zip(_layers_of(image), _layers_of(other), strict=False)
-            shared = max(shared, len(list(takewhile(lambda pair: pair[0] == pair[1], pairs))))
+            shared = max(shared, _count_shared_layers(image, other))
         if shared and _size_above(source, image, shared) < SMALL_BYTES:
             break
     return shared
+
+
+def _count_shared_layers(image: Document, other: Document) -> int:
+    """Return how many leading layers two images have in common."""
+    count = 0
+    for layer, other_layer in zip(_layers_of(image), _layers_of(other), strict=False):
+        if layer != other_layer:
+            break
+        count += 1
+    return count
 
 
 def _candidates(engine: Engine, image: Document, tag: str) -> Iterator[list[Document]]:
@@ -168,28 +188,36 @@ def _candidates(engine: Engine, image: Document, tag: str) -> Iterator[list[Docu
     repository, version = parse_repository_tag(tag)
     prefix = f"{repository}:{(version or '').partition('.')[0]}."
     listed = engine.api.images(repository)
-    releases = [other for other in listed if any(name.startswith(prefix) for name in other["RepoTags"] or ())]
+    releases = [other for other in listed if _has_name(other, prefix)]
     yield releases
     seen = {release["Id"] for release in releases}
     yield [other for other in engine.api.images() if other["Id"] not in seen]
 
 
+def _has_name(listed: Document, prefix: str) -> bool:
+    return any(name.startswith(prefix) for name in listed["RepoTags"] or ())
+
+
 def _is_verified(image: Document) -> bool:
+    """Return whether an image has a lasting name, which it gets only once its load is known to be whole."""
     return any(not name.startswith((IN_TRANSIT, "<none>")) for name in image.get("RepoTags") or ())
 
 
 def _size_above(engine: Engine, image: Document, layers: int) -> int:
     """Return at least the size of what follows these leading layers. A history begins with the last step."""
-    try:
-        steps = engine.api.history(image["Id"]) or ()  # type: ignore[no-untyped-call]
-    except APIError:  # the containerd store has none for another processor
-        steps = ()
+    steps: list[Document] = []
+    with ignore_failure("the containerd store has no history for another processor", APIError):
+        steps = engine.api.history(image["Id"]) or []  # type: ignore[no-untyped-call]
     sizes: list[int] = [step["Size"] for step in steps if step["Size"]]
-    return sum(sizes[: len(_layers_of(image)) - layers]) if sizes else int(image["Size"])
+    if not sizes:
+        return int(image["Size"])
+    layers_above = len(_layers_of(image)) - layers
+    return sum(sizes[:layers_above])
 
 
 @contextlib.contextmanager
 def _saved(engine: Engine, image: str, name: str, title: str) -> Iterator[Path]:
+    """Yield a temporary file with an image's archive, in which the image has this name."""
     with tempfile.NamedTemporaryFile() as file:
         engine.tag(image, name)
         try:
@@ -201,7 +229,7 @@ def _saved(engine: Engine, image: str, name: str, title: str) -> Iterator[Path]:
 
 
 def _load(engine: Engine, archive: IO[bytes], title: str, host: str) -> str:
-    """Return the engine's complaint. The containerd store has it only among its usual output."""
+    """Load an archive, and return the engine's error, if any. The containerd store has it among its usual output."""
 
     def upload() -> Iterator[bytes]:
         yield from _with_progress(archive, f"sending {title} to {host}")
@@ -212,13 +240,15 @@ def _load(engine: Engine, archive: IO[bytes], title: str, host: str) -> str:
             lines = list(engine.api.load_image(upload(), quiet=True))  # type: ignore[no-untyped-call]
     except APIError as error:
         return str(error.explanation)
-    errors = [each["errorDetail"]["message"] for each in lines if "errorDetail" in each]
-    errors += [each["stream"] for each in lines if "Error unpacking" in each.get("stream", "")]
+    errors = [line["errorDetail"]["message"] for line in lines if "errorDetail" in line]
+    errors += [line["stream"] for line in lines if "Error unpacking" in line.get("stream", "")]
     return "; ".join(errors)
 
 
 def _with_progress(archive: IO[bytes], title: str) -> Iterator[bytes]:
-    size, shown_at = archive.tell(), time.monotonic()
+    """Yield the chunks of an archive that was just written, and print how far that has got."""
+    size = archive.tell()
+    shown_at = time.monotonic()
     print_message(f"{title}: {size / 1000:,.0f} kB")
     archive.seek(0)
     while chunk := archive.read(CHUNK):

@@ -6,14 +6,13 @@ import contextlib
 import hashlib
 import os
 import posixpath
-import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.jobs import run
+from rosterd_ctl.jobs import run, run_process
 from rosterd_ctl.project.builds import BUILD_VARIABLES, BUILDS, Build, Builds, image_of
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.project.model import Document, Image
@@ -30,7 +29,8 @@ def prepare(
     local: Engine, checkout: Checkout, config: Document, platform: str
 ) -> tuple[dict[str, Image], dict[str, str]]:
     """Return the image of each service, and the local id for each fingerprint. Raises Refused."""
-    services, builds = config["services"], Builds(config, platform)
+    services = config["services"]
+    builds = Builds(config, platform)
     names = {service: image_of(config, service) for service in services}
     references = {name: build.tag for name, build in builds.of_image.items()}
     for service, name in names.items():
@@ -42,9 +42,8 @@ def prepare(
     images, ids = {}, {}
     for service, name in names.items():
         inspected = local.inspect_image(references[name])
-        images[service] = _image(
-            name, inspected, _upstreams(local, inspected, services[service]), is_built=name in built
-        )
+        upstreams = _read_upstreams(local, inspected, services[service])
+        images[service] = _describe(name, inspected, upstreams, is_built=name in built)
         ids[images[service].fingerprint] = inspected["Id"]
     return images, ids
 
@@ -53,10 +52,13 @@ def prepare(
 
 
 def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) -> None:
-    """A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile."""
+    """Build all images, each after its base. Raises Refused.
+
+    A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile.
+    """
     with contextlib.ExitStack() as names:
         for due in builds.rounds:
-            if not checkout.build(due, builds.of_service.values(), _secrets(checkout, config, due)):
+            if not checkout.build(due, builds.of_service.values(), _secret_variables(checkout, config, due)):
                 raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
             _warn_of_other_processor(local, due)
             for name in builds.bases:
@@ -66,7 +68,10 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) 
 
 
 def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
-    """Without buildx, Compose ignores the platform. The image may run all the same, if it is cross-compiled."""
+    """Warn of each image that was built for another processor than the hosts'.
+
+    Without buildx, Compose ignores the platform. The image may run all the same, if it is cross-compiled.
+    """
     for build in builds:
         image = local.inspect_image(build.tag)
         if not is_for(image, build.platform):
@@ -76,10 +81,13 @@ def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
             )
 
 
-def _secrets(checkout: Checkout, config: Document, builds: Sequence[Build]) -> dict[str, str]:
+def _secret_variables(checkout: Checkout, config: Document, builds: Sequence[Build]) -> dict[str, str]:
     """Return the variables that are secrets of these builds. Compose would pass a missing one as empty, silently."""
+    used: set[str] = set()
+    for build in builds:
+        used.update(use["source"] for use in build.options.get("secrets", ()))
     variables = {}
-    for secret in sorted({use["source"] for build in builds for use in build.options.get("secrets", ())}):
+    for secret in sorted(used):
         name = config["secrets"][secret].get("environment")
         if name is None:
             continue
@@ -92,7 +100,7 @@ def _secrets(checkout: Checkout, config: Document, builds: Sequence[Build]) -> d
 
 @contextlib.contextmanager
 def _borrowed(local: Engine, name: str) -> Iterator[None]:
-    """Give a name back to the image that has it now."""
+    """Let the block give a name to another image, and then give it back to the image that has it now."""
     aside = f"{ASIDE}:{hashlib.sha256(name.encode()).hexdigest()[:16]}"
     is_taken = local.image(name) is not None
     if is_taken:
@@ -124,15 +132,13 @@ def _advice_on_buildx() -> str:
 def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
     """Pull the image of a service if need be, and return a reference to it."""
     written = config["services"][service]
-    name, policy, platform = (
-        str(written.get("image", "")),
-        written.get("pull_policy"),
-        written.get("platform", platform),
-    )
+    name = str(written.get("image", ""))
+    policy = written.get("pull_policy")
+    platform = written.get("platform", platform)
     if not name:
         raise Refused(f"{service} has neither `image` nor `build`: put it into a profile that is not released")
-    is_due = local.image(name) is None or policy == "always"
-    if is_due and (policy == "never" or not _pull(name, platform)):
+    needs_pull = local.image(name) is None or policy == "always"
+    if needs_pull and (policy == "never" or not _pull(name, platform)):
         raise Refused(f"this machine has no image {name}, and cannot pull it: build it here, or run `docker login`")
     if is_for(local.inspect_image(name), platform):
         return name
@@ -142,15 +148,18 @@ def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
 
 
 def _pull(name: str, platform: str) -> bool:
-    return subprocess.call(["docker", "pull", f"--platform={platform}", "--", name], stdout=sys.stderr) == 0
+    """Pull an image with its progress shown, and return whether that has worked."""
+    command = ["docker", "pull", f"--platform={platform}", "--", name]
+    return run_process(command, stdout=sys.stderr).returncode == 0
 
 
 def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
-    """Get an image that this machine has for another processor, and leave the user that one."""
+    """Pull an image for `platform` under the name `tag`, while the user's copy for another processor keeps its name."""
     if _has_buildx():
         build = ["docker", "build", f"--platform={platform}", f"--tag={tag}", "-"]
-        text, environ = f"FROM {name}\n".encode(), os.environ | BUILD_VARIABLES | {"DOCKER_BUILDKIT": "1"}
-        has_copy = subprocess.run(build, input=text, env=environ, stdout=sys.stderr, check=False).returncode == 0
+        dockerfile = f"FROM {name}\n".encode()
+        environ = os.environ | BUILD_VARIABLES | {"DOCKER_BUILDKIT": "1"}
+        has_copy = run_process(build, environ, input=dockerfile, stdout=sys.stderr).returncode == 0
     elif "@" in name:  # a digest cannot be given back
         has_copy = False
     else:
@@ -168,7 +177,7 @@ def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
 # --- describing --------------------------------------------------------------------------------------------------
 
 
-def _image(name: str, inspected: Document, upstreams: frozenset[str], *, is_built: bool) -> Image:
+def _describe(name: str, inspected: Document, upstreams: frozenset[str], *, is_built: bool) -> Image:
     volumes = (inspected["Config"] or {}).get("Volumes") or ()
     return Image(
         name=name,
@@ -182,13 +191,20 @@ def _image(name: str, inspected: Document, upstreams: frozenset[str], *, is_buil
     )
 
 
-def _upstreams(local: Engine, inspected: Document, service: Document) -> frozenset[str]:
+def _read_upstreams(local: Engine, inspected: Document, service: Document) -> frozenset[str]:
     """Read the configuration that is built into the image of a service, if that service runs nginx."""
-    config = inspected["Config"] or {}
-    command = [*(service.get("entrypoint") or ()), *(service.get("command") or ())]
-    of_image = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
-    if not any("nginx" in word.lower() for word in command or of_image):
+    if not _runs_nginx(inspected, service):
         return frozenset()
     with opened(local, inspected["Id"]) as container:
         archive = local.archive(container, "/etc/nginx")
     return frozenset(parse_upstreams(files_in(archive).values()) if archive else ())
+
+
+def _runs_nginx(inspected: Document, service: Document) -> bool:
+    """Return whether the service's command mentions nginx, or without one, the image's command or variables."""
+    words = [*(service.get("entrypoint") or ()), *(service.get("command") or ())]
+    if not words:
+        config = inspected["Config"] or {}
+        for key in ("Entrypoint", "Cmd", "Env"):
+            words += config.get(key) or ()
+    return any("nginx" in word.lower() for word in words)

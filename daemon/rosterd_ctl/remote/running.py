@@ -75,13 +75,13 @@ class Container:
 
     @property
     def release(self) -> int | None:
-        """None if something else than rosterctl has created it."""
+        """The release that has created it, or None if rosterctl has not."""
         number = self.labels.get(RELEASE, "")
         return int(number) if number.isdecimal() else None
 
     @property
     def is_running(self) -> bool:
-        """True also between two crashes, since Docker will start it again."""
+        """Whether it runs. That includes the time between two crashes, since Docker will start it again."""
         return self.status in ("running", "paused", "restarting")
 
     @property
@@ -91,7 +91,7 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """`name` and `address` are those in the cluster, and `url` is how the Compose file names the host."""
+    """What one host has. `name` and `address` are those in the cluster, and `url` is the Compose file's name for it."""
 
     name: str
     url: str
@@ -131,19 +131,22 @@ class HostState:
         """Return, by target, the recorded data that a container of plain Compose has exchanged for other."""
         if container.release is not None:
             return {}
-        in_use = {mount.source for replica in self.present(container.service) for mount in replica.mounts.values()}
+        in_use: set[str] = set()
+        for replica in self.present(container.service):
+            in_use.update(mount.source for mount in replica.mounts.values())
         recorded = self.data.get(container.service, {}).items()
         return {target: source for target, source in recorded if target in container.mounts and source not in in_use}
 
     def all_of(self, service: str) -> list[Container]:
+        """Return the containers of a service, with those that were only created."""
         return [container for container in self.containers if container.service == service]
 
     def of(self, service: str) -> list[Container]:
         """Return the containers of a service that have ever run."""
-        return [each for each in self.containers if each.service == service and each.status != "created"]
+        return [container for container in self.all_of(service) if container.status != "created"]
 
     def running(self, service: str) -> list[Container]:
-        return [each for each in self.of(service) if each.is_running]
+        return [container for container in self.of(service) if container.is_running]
 
     def present(self, service: str) -> list[Container]:
         """Return the containers that show how a service is set up now."""
@@ -151,7 +154,8 @@ class HostState:
 
 
 def parse_container(inspected: Document) -> Container:
-    state, bindings = inspected["State"], inspected["HostConfig"].get("PortBindings") or {}
+    """Return the container that `docker inspect` describes."""
+    state = inspected["State"]
     return Container(
         id=inspected["Id"],
         name=inspected["Name"].removeprefix("/"),
@@ -165,20 +169,27 @@ def parse_container(inspected: Document) -> Container:
         healthcheck=parse_healthcheck(inspected["Config"]),
         image_id=inspected["Image"],
         environment=parse_environment(inspected),
-        mounts=_mounts_in(inspected),
-        ports=tuple(
-            Port(each["HostIp"], int(each["HostPort"]), port.partition("/")[2])
-            for port, bound in bindings.items()
-            for each in bound or ()
-            if each["HostPort"].isdigit()
-        ),
+        mounts=_parse_mounts(inspected),
+        ports=_parse_port_bindings(inspected["HostConfig"].get("PortBindings") or {}),
     )
 
 
+def _parse_port_bindings(bindings: Document) -> tuple[Port, ...]:
+    """Return the fixed ports of the host that a container publishes, without those that Docker chooses."""
+    ports = []
+    for container_port, published in bindings.items():
+        _, _, protocol = container_port.partition("/")
+        for binding in published or ():
+            if binding["HostPort"].isdigit():
+                ports.append(Port(binding["HostIp"], int(binding["HostPort"]), protocol))
+    return tuple(ports)
+
+
 def parse_healthcheck(config: Document) -> Healthcheck:
-    """Docker has times in nanoseconds, and 0 for its defaults."""
+    """Return a container's HEALTHCHECK. Docker has times in nanoseconds, and 0 for its defaults."""
     check = config.get("Healthcheck") or {}
-    interval_s, timeout_s = (check.get(key, 0) / 1e9 or 30.0 for key in ("Interval", "Timeout"))
+    interval_s = check.get("Interval", 0) / 1e9 or 30.0
+    timeout_s = check.get("Timeout", 0) / 1e9 or 30.0
     start_period_s = check.get("StartPeriod", 0) / 1e9
     kind, *command = check.get("Test") or ["NONE"]
     if kind == "NONE":
@@ -190,24 +201,29 @@ def parse_healthcheck(config: Document) -> Healthcheck:
 
 
 def parse_neighbour(listed: Document) -> Container:
-    published = (each for each in listed["Ports"] or () if "PublicPort" in each)
-    ports = tuple(Port(each["IP"], each["PublicPort"], each["Type"]) for each in published)
-    name = min(listed["Names"] or [""], key=lambda each: each.count("/")).removeprefix("/")
+    """Return a container from the engine's list, which has only its name, labels, state, mounts and ports."""
+    published = [port for port in listed["Ports"] or () if "PublicPort" in port]
+    ports = tuple(Port(port["IP"], port["PublicPort"], port["Type"]) for port in published)
+    # A link gives it further names, such as /web/db.
+    name = min(listed["Names"] or [""], key=lambda name: name.count("/")).removeprefix("/")
     return Container(
-        listed["Id"], name, listed["Labels"] or {}, listed["State"], mounts=_mounts_in(listed), ports=ports
+        listed["Id"], name, listed["Labels"] or {}, listed["State"], mounts=_parse_mounts(listed), ports=ports
     )
 
 
 def parse_environment(inspected: Document) -> dict[str, str]:
     """Return the variables of a container or an image."""
-    return dict(each.split("=", 1) for each in (inspected["Config"] or {}).get("Env") or () if "=" in each)
+    assignments = (inspected["Config"] or {}).get("Env") or ()
+    return dict(assignment.split("=", 1) for assignment in assignments if "=" in assignment)
 
 
-def _mounts_in(described: Document) -> dict[str, Mount]:
-    return {each["Destination"]: _mount(each) for each in described["Mounts"] or () if each["Type"] != "tmpfs"}
+def _parse_mounts(described: Document) -> dict[str, Mount]:
+    """Return a container's volumes and paths, by target."""
+    mounts = described["Mounts"] or ()
+    return {mount["Destination"]: _parse_mount(mount) for mount in mounts if mount["Type"] != "tmpfs"}
 
 
-def _mount(inspected: Document) -> Mount:
+def _parse_mount(inspected: Document) -> Mount:
     if inspected["Type"] == "volume":
         return Mount(Storage.VOLUME, inspected["Name"], inspected["Destination"], inspected["RW"])
     return Mount(Storage.PATH, inspected["Source"], inspected["Destination"], inspected["RW"])

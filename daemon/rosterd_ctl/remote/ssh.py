@@ -10,13 +10,14 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Any, Final, LiteralString
 from urllib.parse import urlsplit
 
+from rosterd_ctl import log
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.jobs import run
+from rosterd_ctl.jobs import starting
 
 ENGINE_SOCKET: Final = "/var/run/docker.sock"
 CONNECT_S: Final = 15
@@ -39,16 +40,20 @@ _IF_LOST: Final = (
     f"If it had the only balancer, {rosterctl('setup')} then offers one to another host"
 )
 # The connection to a jump host stays in the terminal's process group, and the undo after Ctrl-C needs it.
-_DEAF_TO_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")
+_IGNORING_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")
 
 
 @contextlib.contextmanager
 def engine_socket(url: str) -> Iterator[Path]:
-    """Yield a local socket of the engine at `ssh://[USER@]HOST[:PORT][/SOCKET]`. Raises Refused."""
-    destination, remote_socket = _destination_of(url)
+    """Yield a local socket of the engine at `ssh://[USER@]HOST[:PORT][/SOCKET]`. Raises Refused.
+
+    ssh forwards the socket. If sshd forbids that, each connection is relayed by `docker system dial-stdio`.
+    """
+    destination, remote_socket = _parse_url(url)
     # The path of a socket has room for about 100 characters, which the TMPDIR of macOS nearly fills.
     with tempfile.TemporaryDirectory(prefix="rosterctl-", dir="/tmp") as name, contextlib.ExitStack() as stack:
-        forwarded, relayed = Path(name, "forwarded"), Path(name, "relayed")
+        forwarded = Path(name, "forwarded")
+        relayed = Path(name, "relayed")
         login = _Login(url, destination, remote_socket, Path(name, "master"))
         stack.enter_context(login.forwarding(forwarded))
         if _responds(forwarded):
@@ -62,17 +67,24 @@ def engine_socket(url: str) -> Iterator[Path]:
 
 
 class _Login:
+    """A master connection of ssh, with the control socket `control`, which all later sessions share."""
+
     def __init__(self, url: str, destination: Sequence[str], remote_socket: str, control: Path) -> None:
-        self._url, self._destination, self._remote_socket, self._control = url, destination, remote_socket, control
+        self._url = url
+        self._destination = destination
+        self._remote_socket = remote_socket
+        self._control = control
         self._has_warned = False
         self.last_error = ""
 
     @contextlib.contextmanager
     def forwarding(self, path: Path) -> Iterator[None]:
-        command = self._ssh(*_AS_MASTER, "-L", f"{path}:{self._remote_socket or ENGINE_SOCKET}")
-        with tempfile.TemporaryFile() as log:
-            if subprocess.call([*_DEAF_TO_SIGNALS, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log):
-                raise Refused(f"cannot log in at {self._url}: {_last_line(log)}\n{_IF_LOST}")
+        """Stay logged in during the block, and forward `path` to the engine's socket. Raises Refused."""
+        forward = f"{path}:{self._remote_socket or ENGINE_SOCKET}"
+        command = [*_IGNORING_SIGNALS, *self._ssh(*_AS_MASTER, "-L", forward)]
+        with tempfile.TemporaryFile() as errors:
+            if _run(self._url, "login", command, stdout=errors, stderr=errors).returncode:
+                raise Refused(f"cannot log in at {self._url}: {_last_line(errors)}\n{_IF_LOST}")
         # The master ends after its last client, so even a killed run leaves no connection behind.
         with socket.socket(socket.AF_UNIX) as client:
             try:
@@ -81,19 +93,20 @@ class _Login:
                 yield
             finally:
                 self._has_warned = True  # the relays end with the master
-                run(self._ssh("-O", "exit"))
+                _run(self._url, "logout", self._ssh("-O", "exit"), capture_output=True)
 
     def relay(self, connection: socket.socket) -> None:
-        """This is the way where sshd forbids forwarding. A host that is lost stays so for this run."""
+        """Pass one connection on to the engine, through a session of its own. A lost host stays so for this run."""
         host = ["--host", f"unix://{self._remote_socket}"] if self._remote_socket else []
         command = [*self._ssh(*_AS_RELAY), shlex.join(["docker", *host, "system", "dial-stdio"])]
-        with connection, tempfile.TemporaryFile() as log:
+        with connection, tempfile.TemporaryFile() as errors:
             if not self._is_alive():
                 return
-            end = connection.fileno()
-            exit_code = subprocess.call(command, stdin=end, stdout=end, stderr=log, start_new_session=True)
-            self.last_error = error = _last_line(log)
-            if exit_code == _SSH_HAS_FAILED and error and self._is_alive() and not self._has_warned:
+            stream = connection.fileno()
+            done = _run(self._url, "relay", command, stdin=stream, stdout=stream, stderr=errors, start_new_session=True)
+            self.last_error = error = _last_line(errors)
+            is_session_refused = done.returncode == _SSH_HAS_FAILED and error and self._is_alive()
+            if is_session_refused and not self._has_warned:
                 self._has_warned = True
                 print_message(
                     f"warning: {self._url} refuses a further session, and a further login ({error}): "
@@ -108,7 +121,21 @@ class _Login:
         return ["ssh", "-S", str(self._control), *_OPTIONS, *options, *self._destination]
 
 
-def _destination_of(url: str) -> tuple[list[str], str]:
+def _run(
+    url: str,
+    purpose: LiteralString,
+    command: Sequence[str],
+    stdin: int = subprocess.DEVNULL,
+    **options: Any,  # noqa: ANN401
+) -> subprocess.CompletedProcess[bytes]:
+    """Run `ssh` to its end with these options of `subprocess.run`, and log it."""
+    with log.ssh(url, purpose) as outcome, starting(command):
+        done = subprocess.run(command, stdin=stdin, check=False, **options)
+        outcome.code = done.returncode
+    return done
+
+
+def _parse_url(url: str) -> tuple[list[str], str]:
     """Return the arguments of `ssh`, which leave the rest to the user's configuration, and the URL's socket."""
     try:
         parts = urlsplit(url)
@@ -129,32 +156,40 @@ def _has_entry(host: str) -> bool:
     """Return whether the user's configuration treats this name otherwise than an unknown one."""
 
     def settings_for(name: str) -> str:
-        return run(["ssh", "-G", "-S", "none", "--", name]).stdout.lower()
+        done = _run(host, "configuration", ["ssh", "-G", "-S", "none", "--", name], capture_output=True)
+        return done.stdout.decode(errors="replace").lower()
 
     unknown = f"no-{host.lower()}-entry"
     return settings_for(host) != settings_for(unknown).replace(unknown, host.lower())
 
 
-def _last_line(log: IO[bytes]) -> str:
-    log.seek(0)
-    return log.read().decode(errors="replace").strip().rpartition("\n")[2]
+def _last_line(file: IO[bytes]) -> str:
+    file.seek(0)
+    return file.read().decode(errors="replace").strip().rpartition("\n")[2]
 
 
 def _responds(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as engine, contextlib.suppress(OSError):
-        engine.settimeout(CONNECT_S)
-        engine.connect(str(path))
-        engine.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-        return engine.recv(4) == b"HTTP"
-    return False
+    """Return whether an engine responds at a socket."""
+    with socket.socket(socket.AF_UNIX) as engine:
+        try:
+            engine.settimeout(CONNECT_S)
+            engine.connect(str(path))
+            engine.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            return engine.recv(4) == b"HTTP"
+        except OSError as error:
+            log.ignored_error("sshd may forbid forwarding", error)
+            return False
 
 
 @contextlib.contextmanager
 def _listening(path: Path, serve: Callable[[socket.socket], None]) -> Iterator[None]:
+    """Listen at a socket during the block, and serve each connection in a thread of its own."""
+
     def accept() -> None:
         with contextlib.suppress(OSError):  # the listener is closed
             while True:
-                threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+                connection, _ = listener.accept()
+                threading.Thread(target=serve, args=(connection,), daemon=True).start()
 
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))

@@ -39,7 +39,7 @@ class Copier:
         self._store = Store(self._folder, {})
 
     def execute(self, request: protocol.SnapshotRequest) -> protocol.SnapshotResult:
-        """Carry out a request. Even after an error, this returns only if the live data is whole. Raises HalfRestored."""
+        """Carry out a request. Even with an error, the live data is whole afterwards. Raises HalfRestored."""
         self._folder.mkdir(exist_ok=True)
         match request:
             case protocol.ListSnapshots():

@@ -249,8 +249,12 @@ def decode_response(line: bytes) -> Response | None:
         return Done()
     if text == KEEPS_LEDGER:
         return Greeting(LEDGER_VERSION)
-    if not text.startswith("{"):
-        return Failure(text) if text else None
+    if text.startswith("{"):
+        return _decode_json_response(text)
+    return Failure(text) if text else None
+
+
+def _decode_json_response(text: str) -> Greeting | SnapshotResult | None:
     try:
         message = json.loads(text)
     except ValueError:
