@@ -20,7 +20,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final, LiteralString
 
 if TYPE_CHECKING:
-    from structlog.typing import FilteringBoundLogger
+    from structlog.typing import FilteringBoundLogger, Processor
 
 _PROGRAMS: Final = (
     "docker build",
@@ -86,7 +86,7 @@ def enable() -> None:
     """Write the log to standard error from now on."""
     import structlog  # noqa: PLC0415  it would slow the start of every command down
 
-    processors = [
+    processors: list[Processor] = [
         structlog.processors.TimeStamper(fmt="iso", utc=True, key="time"),
         structlog.processors.LogfmtRenderer(key_order=["time", "event", "host"], drop_missing=True),
     ]

@@ -7,9 +7,11 @@ from typing import Final
 
 import click
 
+from rosterd_ctl import log
 from rosterd_ctl.cli import containers, down, hosts, logs, passthrough, releases
 from rosterd_ctl.cli.options import project_options
 from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
+from rosterd_ctl.cli.verbose import protect_values
 from rosterd_ctl.console import interrupt_on_signals, print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.output import check_writes
@@ -34,6 +36,14 @@ COMMANDS: Final = (
 
 
 class _Group(click.Group):
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name, command, arguments = super().resolve_command(ctx, args)
+        if command and name in BALANCER_COMMANDS | HOST_COMMANDS:
+            arguments = protect_values(command, arguments, is_balancers=name in BALANCER_COMMANDS)
+        return name, command, arguments
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         own = [name for name in self.commands if name not in BALANCER_COMMANDS | HOST_COMMANDS]
         for title, names in (("A project", own), ("The balancer", BALANCER_COMMANDS), ("One host", HOST_COMMANDS)):
@@ -55,6 +65,9 @@ def main() -> None:
     check_writes()
     try:
         app(prog_name="rosterctl")
-    except FAILURES as error:
+    except (*FAILURES, OSError) as error:
         print_message(f"rosterctl: {describe_error(error)}")
         sys.exit(error.exit_code if isinstance(error, CtlError) else 1)
+    except Exception as error:
+        log.reported_error(error)
+        raise

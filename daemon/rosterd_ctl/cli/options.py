@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from rosterd_ctl.cli.verbose import verbose_option
 from rosterd_ctl.hints import Invocation, set_invocation
 from rosterd_ctl.project.checkout import Selection
 
@@ -34,6 +35,7 @@ def project_options(*file_flags: str) -> list[click.Option]:
         option(["--env-file", "env_files"], type=file, multiple=True, help="A file with variables for Compose"),
         option(["--profile", "profiles"], metavar="NAME", multiple=True, help="A Compose profile to turn on"),
         option(["--on", "hosts"], metavar="HOST", multiple=True, help="A host, in place of x-rosterd.hosts"),
+        verbose_option(),
     ]
 
 

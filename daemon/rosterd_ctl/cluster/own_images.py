@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 import tempfile
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -19,6 +18,7 @@ from rosterd_ctl.cluster import image_choice, image_sources
 from rosterd_ctl.cluster.image_choice import Build
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import run_process
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import images
 from rosterd_ctl.remote.engine import Engine
@@ -87,7 +87,7 @@ def build(local: Engine, supply: Supply) -> Supply:
     environ = os.environ | {"DOCKER_DEFAULT_PLATFORM": supply.platform, "ROSTERD_VERSION": "dev"}
     with tempfile.TemporaryDirectory(prefix="rosterd-images-") as tree:
         image_sources.unpack(_sources(), Path(tree))
-        if subprocess.call(command, cwd=tree, env=environ, stdout=sys.stderr):
+        if run_process(command, environ, cwd=tree, stdout=sys.stderr).returncode:
             raise Refused("rosterd's images were not built, and nothing was changed")
     built = {name: _offer(local, name, supply.platform, rebuild=False) for name in supply.to_build}
     if not all(image.id for image in built.values()):

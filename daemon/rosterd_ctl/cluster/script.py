@@ -12,6 +12,7 @@ from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import on_option
+from rosterd_ctl.jobs import open_process, run_process
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
 from rosterd_node.setups import BY_ROSTERCTL
@@ -24,7 +25,7 @@ def require(engine: Engine, *arguments: str, text: str = "") -> str:
     names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
     command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
     pipe = subprocess.PIPE
-    with subprocess.Popen(command, env=environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
+    with open_process(command, environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
         with cast("IO[str]", script.stdin) as stdin:
             stdin.write(text)
         for line in script.stderr or ():
@@ -43,7 +44,7 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
         if "--settings" not in arguments:
             settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
             arguments = [*arguments, "--settings", settings.ON_HOST]
-    return subprocess.call(["sh", str(SCRIPT), *arguments], env=_environ(engine))
+    return run_process(["sh", str(SCRIPT), *arguments], _environ(engine)).returncode
 
 
 def _environ(engine: Engine) -> dict[str, str]:

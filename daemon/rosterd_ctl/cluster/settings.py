@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import io
 import json
-import subprocess
 import tarfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -21,6 +20,7 @@ from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl_on
+from rosterd_ctl.jobs import run_process
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
@@ -149,12 +149,10 @@ def with_password(balancer: Host, content: bytes, user: str, password: bytes) ->
     script = """file=$(mktemp) && trap 'rm -f "$file"' EXIT && dd bs=1 count="$1" of="$file" 2>/dev/null &&
         rosterd passwd -- "$file" "$2" >/dev/null && cat "$file" """
     command = ["docker", "exec", "--interactive", BALANCER, "sh", "-c", script, "sh", str(len(content)), user]
-    done = subprocess.run(
-        command, env=balancer.engine.environ, input=content + password, capture_output=True, check=False
-    )
+    done = run_process(command, balancer.engine.environ, input=content + password, capture_output=True)
     if done.returncode:
         raise Refused(done.stderr.decode(errors="replace").strip())
-    return done.stdout
+    return bytes(done.stdout)
 
 
 def _archive_of(files: Files, owner: int = 0) -> bytes:

@@ -17,7 +17,7 @@ from typing import Final
 import yaml
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.jobs import in_parallel, run
+from rosterd_ctl.jobs import in_parallel, run, run_process
 from rosterd_ctl.project import complaints, compose
 from rosterd_ctl.project.builds import BUILD_VARIABLES, SCALED_TO_ZERO, Build
 from rosterd_ctl.project.env_files import EnvFiles
@@ -154,7 +154,7 @@ class Checkout:
             command += ["build", *(build.service for build in due)]
             environ |= {**BUILD_VARIABLES, **self._silenced(), **variables}
             override = _override_file(keys).encode()
-            done = subprocess.run(command, input=override, env=environ, cwd=self.folder, stdout=sys.stderr, check=False)
+            done = run_process(command, environ, input=override, cwd=self.folder, stdout=sys.stderr)
         return done.returncode == 0
 
     def person(self) -> str:

@@ -293,20 +293,27 @@ def reporting_local_faults() -> Iterator[None]:
         raise LocalFault(error) from error
 
 
-@contextlib.contextmanager
-def ignore_failure(reason: LiteralString, *kinds: type[Exception]) -> Iterator[None]:
-    """Go on after a failure of the block, and log it with the reason why that is safe.
+class ignore_failure:  # noqa: N801  it is used like `contextlib.suppress`
+    """Goes on after a failure of the block, and logs it with the reason why that is safe.
 
     Without `kinds`, this passes over all of `FAILURES`. It passes over a fault of this machine too, since an undo has
     to go on, but with a warning: what follows may otherwise look like a host's failure.
     """
-    ignored = kinds or (*FAILURES, OSError)
-    try:
-        yield
-    except ignored as error:
-        log.ignored_error(reason, error)
+
+    def __init__(self, reason: LiteralString, *kinds: type[Exception]) -> None:
+        self._reason = reason
+        self._kinds = kinds or (*FAILURES, OSError)
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        if error is None or not isinstance(error, self._kinds):
+            return False
+        log.ignored_error(self._reason, error)
         if fault := _local_fault(error):
             print_message(f"warning: {fault}")
+        return True
 
 
 def describe_error(error: BaseException) -> str:

@@ -179,9 +179,8 @@ def _parse_port_bindings(bindings: Document) -> tuple[Port, ...]:
     ports = []
     for container_port, published in bindings.items():
         _, _, protocol = container_port.partition("/")
-        for binding in published or ():
-            if binding["HostPort"].isdigit():
-                ports.append(Port(binding["HostIp"], int(binding["HostPort"]), protocol))
+        fixed = [binding for binding in published or () if binding["HostPort"].isdigit()]
+        ports += [Port(binding["HostIp"], int(binding["HostPort"]), protocol) for binding in fixed]
     return tuple(ports)
 
 

@@ -115,7 +115,7 @@ class Warden:
             write_durably(self._folder / protocol.HISTORY, history)
 
     def _prune_shipped(self, kept_digests: Collection[str]) -> None:
-        mounted = set()
+        mounted: set[Path] = set()
         for container in self._api.containers(all=True):
             mounted.update(Path(mount["Source"]).parent for mount in container["Mounts"] or ())
         for folder in (self._folder / "shipped").glob("*"):

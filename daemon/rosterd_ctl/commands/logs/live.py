@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from rosterd_ctl.commands.logs.choice import Choice
 from rosterd_ctl.commands.logs.lines import Line, parse_lines
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.jobs import open_process
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 
@@ -46,8 +47,8 @@ class LiveLog:
     def _lines(self, option: str) -> Iterator[Line]:
         period = [f"--since={max(self._read_until, self._choice.since)}", f"--until={self._choice.until}"]
         command = ["docker", "logs", "--timestamps", option, *period, self._container.id]
-        with subprocess.Popen(
-            command, env=self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
+        with open_process(
+            command, self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
         ) as docker:
             for line in parse_lines(docker.stdout or (), f"{self._container.name}@{self._host.name}", self._read_until):
                 self._read_until = max(self._read_until, line.stamp)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import IO, Final
 
 from rosterd_ctl.cluster.settings import localized
-from rosterd_ctl.jobs import run
+from rosterd_ctl.jobs import run, run_process
 from rosterd_ctl.output import relay
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_node.setups import BY_ROSTERCTL
@@ -37,7 +37,7 @@ def fed(balancer: Host, arguments: Sequence[str], file: IO[bytes]) -> int:
 def _naming_local_files(balancer: Host, arguments: Sequence[str]) -> int:
     """Run it, with this machine's paths in its errors. A rendered configuration has to show the real ones."""
     command = _command(arguments, "--interactive")
-    done = subprocess.run(command, env=balancer.engine.environ, capture_output=True, check=False)
+    done = run_process(command, balancer.engine.environ, capture_output=True)
     sys.stderr.write(localized(done.stderr.decode(errors="replace")))
     sys.stdout.buffer.write(done.stdout)
     sys.stdout.buffer.flush()
