@@ -186,3 +186,29 @@ def test_settings_are_checked_and_never_overwritten_unasked(team):
     shop.write("rosterd/rosterd.toml", "")
     assert "rosterd.toml" in shop.run("setup", 2)
     assert team.web1.docker("exec", "rosterd-balancer", "cat", "/etc/rosterd/local/rosterd.toml") == rules
+
+
+def test_verbose_log_has_each_kind_of_step_and_no_secret(team):
+    """Every secret has the word `planted`. The ordinary output shows one only in the text of an error."""
+    vault = team.laptop.check_out("vault", "vault")
+    vault.write(".env", "PASSWORD=planted-password\nBUILD_TOKEN=planted-build-argument\n")
+    vault.write("key", "planted-file")
+    output = vault.run("--verbose deploy --watch 0")
+    vault.write("VERSION", "2")
+    output += vault.run("deploy --watch 0 --verbose")
+    listed = vault.run("snapshots --verbose")
+    assert re.search(r"(?m)^1 +web1 +web ", listed)
+    output += listed + vault.run("exec --verbose -e TOKEN=planted-variable web true planted-argument")
+    output += vault.run("run --verbose -e TOKEN=planted-variable web true planted-argument")
+    assert "planted" not in output
+    assert vault.run("exec web echo --verbose") == "--verbose\n"
+
+    failure = vault.run("--verbose exec web sh -c planted-program", 127)
+    assert "planted-program" in failure
+    output += failure + vault.run("down --verbose --volumes --yes")
+    lines = [line for line in output.splitlines() if line.startswith("time=")]
+    assert not [line for line in lines if "planted" in line]
+    steps = {match.groups() for line in lines if (match := re.search(r"event=(\S+) host=(\S+) .*duration_s=", line))}
+    for event in ("ssh.ended", "program.ended", "engine.call", "lock.message"):
+        assert {(event, "web1"), (event, "web2")} <= steps
+    assert {("balancer.message", "web1"), ("engine.exec", "web1")} <= steps

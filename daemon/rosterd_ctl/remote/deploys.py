@@ -11,6 +11,7 @@ from typing import Final
 
 from docker.errors import APIError
 
+from rosterd_ctl import log
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
 from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error, ignore_failure
@@ -90,13 +91,14 @@ class Deploys:
 
     def send(self, message: Renew | Cancel) -> None:
         """Send a message that has no answer."""
-        with ignore_failure("the next report has the same effect"):
+        with ignore_failure("the next report has the same effect"), self._logged(message):
             self._open().send(message)
 
     def _request_once(self, report: Report, show: Callable[[str], None]) -> Answer:
         channel = self._open()
         try:
-            return channel.request(report, show)
+            with self._logged(report):
+                return channel.request(report, show)
         except NoAnswer:
             if isinstance(channel, _Connection) and channel.exit_code == UNKNOWN_VERSION:
                 return self._open().request(report, show)
@@ -117,6 +119,9 @@ class Deploys:
             elif self._channel is None or exit_code is not None:
                 self._channel = _Connection(self._balancer.engine)
             return self._channel
+
+    def _logged(self, message: Message) -> contextlib.AbstractContextManager[object]:
+        return log.message("balancer.message", self._balancer.url, type(message))
 
 
 class _Connection:
