@@ -13,6 +13,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Final, Protocol
 
+from rosterd_ctl import log
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -197,7 +198,8 @@ class SiteSwitch(threading.Thread):
             containers = host.containers(self._context.project, self.name)
             if self._is_holding:
                 containers = [self._probes.checked(host.engine, container) for container in containers]
-        except FAILURES:
+        except FAILURES as error:
+            log.ignored_error("the balancer is told that the host is lost", error)
             return None
         self._seen_running.update(container.id for container in containers if container.is_running)
         return containers

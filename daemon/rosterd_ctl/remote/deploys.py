@@ -78,6 +78,7 @@ class Deploys:
             try:
                 answers.append(self._request_once(report(), show))
             except (NoAnswer, APIError) as error:
+                log.ignored_error("the balancer may be restarting", error)
                 failures.append(error)
             except CtlError as error:
                 raise CtlError(f"the balancer on {name} does not take part: {error}") from None
