@@ -51,6 +51,13 @@ class Record:
         return documents
 
 
+def content_of(file):
+    """Return the bytes of a recorded file, or None for a folder."""
+    if "base64" in file:
+        return base64.b64decode(file["base64"])
+    return None if file["text"] is None else file["text"].encode()
+
+
 def _has_labels(container, wanted):
     labels = container["Labels"]
     return set(wanted) <= {*labels, *(f"{key}={value}" for key, value in labels.items())}
@@ -74,9 +81,9 @@ class Handler(BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_POST = do_DELETE = respond  # noqa: N815
 
     def _send_file(self, name, file):
-        content, entry, archive = (file["text"] or "").encode(), tarfile.TarInfo(name), io.BytesIO()
+        content, entry, archive = content_of(file) or b"", tarfile.TarInfo(name), io.BytesIO()
         entry.size, mode = len(content), 0o644
-        if file["text"] is None:
+        if content_of(file) is None:
             entry.type, mode = tarfile.DIRTYPE, GO_DIRECTORY_MODE | 0o755
         with tarfile.open(fileobj=archive, mode="w") as tar:
             tar.addfile(entry, io.BytesIO(content))

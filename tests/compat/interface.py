@@ -15,6 +15,7 @@ import json
 import re
 import subprocess
 import sys
+import typing
 from pathlib import Path
 
 from typer import Typer
@@ -26,6 +27,8 @@ def items(tree):
     readers = settings, commands, node_commands, exit_codes, routes, metrics, events, alerts, queries, library
     if (tree / "daemon" / "rosterd_ctl").exists():
         readers += rosterctl, scripts, compose_keys, labels, host_folders, programs_in_images
+    if (tree / "daemon" / "rosterd_node" / "hosts" / "retire.py").exists():  # from 0.6.0 on
+        readers += (imports_in_images,)
     return {item for reader in readers for item in reader(tree)}
 
 
@@ -176,7 +179,7 @@ def scripts(tree):
 def compose_keys(tree):
     for heading, (key, *_) in rows(reference(tree, "deploys.md")):
         if heading == "x-rosterd":
-            parent = "services.NAME." if "service" in key else ""
+            parent = "services.NAME." if "inside" in key else ""
             yield f"compose-key {parent}x-rosterd.{spans(key)[0]}"
 
 
@@ -206,6 +209,14 @@ def programs_in_images(tree):
     usage = help_of(tree, sys.executable, "-m", setup)
     steps = re.search(r"\{(.*?)\}", usage)[1].split(",")
     yield from (f"module {setup} {word}" for word in (*steps, *re.findall(r"--[a-z-]+", usage)))
+
+
+def imports_in_images(_tree):
+    """To find out whether a balancer is alive, rosterctl calls this function in the agent's container."""
+    client = importlib.import_module("rosterd_node.hosts.agent_client")
+    for field in dataclasses.fields(typing.get_type_hints(client.status)["return"]):
+        if field.name in {"hosts", "balancers"}:
+            yield f"python rosterd_node.hosts.agent_client.status().{field.name} {field.type}"
 
 
 def template_variables(tree):

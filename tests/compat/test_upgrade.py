@@ -5,11 +5,12 @@ import subprocess
 import sys
 import urllib.request
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd import __version__
 from testbed.balancer import ADMIN_PORT, PROGRAM
-from tests.compat.releases import FIRST, PRESENT, RUNTIME_PORT, SECOND, THIRD, ShippedBalancer
+from tests.compat.releases import COMMITS, FIRST, PRESENT, RUNTIME_PORT, SECOND, THIRD, ShippedBalancer, sparing
 from tests.support.certificate import Certificate
 
 TOO_OLD = 7
@@ -106,6 +107,7 @@ def check_recording(balancer, writer, reader):
     assert json.loads(done.stdout)["decisions"] == recording.count("\n") - 1 > 2
 
 
+@pytest.mark.parametrize("commit", sparing(COMMITS))
 def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path_factory, commit, release):
     with ShippedBalancer(tmp_path_factory.mktemp("b"), release) as balancer:
         https = serve_https(balancer, tmp_path_factory.mktemp("tls")) if commit not in WITHOUT_HTTPS else None
