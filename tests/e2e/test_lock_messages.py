@@ -1,0 +1,181 @@
+"""Today's image obeys what rosterctl 0.6.0 has sent to its lock, on the files that 0.6.0 has left. No host is needed.
+
+tests/compat/freeze.py has recorded both. test_upgrade.py has today's rosterctl with the lock of 0.6.0.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from testbed.containers.hosts import attempt, run
+from testbed.containers.lab import needs_lab
+from testbed.polling import until
+from tests.compat.frozen_engine import FROZEN, Record, content_of
+from tests.compat.releases import SEVENTH
+
+pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
+
+IMAGE = "rosterd-registrar"
+RECORDED = json.loads((FROZEN / SEVENTH / "lock.json").read_bytes())
+FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
+
+
+class Wiki:
+    """The recorded project under a name of its own, so that no message touches anything else on this engine."""
+
+    def __init__(self, parent: Path) -> None:
+        self.name = f"rosterd-test-{uuid4().hex[:8]}"
+        self.folder, self.volume, self.lock = parent / self.name, f"{self.name}_data", f"{self.name}-lock"
+        for path, file in Record(FROZEN / SEVENTH / "web1.jsonl").files.items():
+            if path.startswith(f"{FOLDER}/") and (content := content_of(file)) is not None:
+                copy = self.folder / Path(path).relative_to(FOLDER)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                copy.write_bytes(content.replace(VOLUME.encode(), self.volume.encode()))
+
+    def renamed(self, text: str) -> str:
+        return text.replace(FOLDER, str(self.folder)).replace(VOLUME, self.volume)
+
+    def message(self, kind: str) -> dict:
+        return json.loads(self.renamed(RECORDED["exchanges"][kind]["sent"]))
+
+    def lock_command(self) -> list[str]:
+        arguments = [self.renamed(argument) for argument in RECORDED["command"]]
+        arguments[0] = f"--name={self.lock}"
+        arguments[arguments.index("-m") - 1] = IMAGE
+        return ["docker", "run", "--interactive", *arguments]
+
+    def in_volume(self, script: str) -> str:
+        return run("docker", "run", "--rm", f"--volume={self.volume}:/data", "--entrypoint=sh", IMAGE, "-ec", script)
+
+    def create(self, part: str, script: str = "exec sleep 600") -> str:
+        """Create a container, and return its id."""
+        options = f"--name={self.name}-{part}", "--label=com.docker.compose.service=pages", "--network=none"
+        return run("docker", "create", *options, "--stop-signal=KILL", "--entrypoint=sh", IMAGE, "-c", script).strip()
+
+    def containers(self) -> dict[str, str]:
+        listed = run("docker", "ps", "--all", f"--filter=name={self.name}", "--format={{.Names}} {{.State}}")
+        return dict(line.removeprefix(f"{self.name}-").split() for line in listed.splitlines())
+
+
+class Lock:
+    """Reads the answers as 0.6.0 does: the last line of JSON before `ok` is the result, and other lines are ignored."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self._process = process
+        self.greeting = self._answer()
+
+    def send(self, message: dict) -> dict | None:
+        self._process.stdin.write(f"{json.dumps(message)}\n")
+        self._process.stdin.flush()
+        results = [line for line in self._answer() if line.startswith("{")]
+        return json.loads(results[-1]) if results else None
+
+    def snapshots(self, message: dict) -> list[dict]:
+        result = self.send(message)
+        assert result["error"] == ""
+        return result["copies"]
+
+    def _answer(self) -> list[str]:
+        lines = []
+        while lines[-1:] != ["ok\n"]:
+            lines.append(self._process.stdout.readline())
+            assert lines[-1], f"the lock has ended after {lines}"
+        return lines
+
+
+@pytest.fixture
+def wiki(tmp_path: Path) -> Iterator[Wiki]:
+    project = Wiki(tmp_path)
+    yield project
+    attempt("docker", "rm", "--force", *run("docker", "ps", "-aq", f"--filter=name={project.name}").split())
+    attempt("docker", "volume", "rm", project.volume)
+
+
+@contextmanager
+def locked(wiki: Wiki) -> Iterator[Lock]:
+    """At the end of its input, the lock has to remove itself."""
+    with subprocess.Popen(wiki.lock_command(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield Lock(process)
+            process.stdin.close()
+            until(lambda: "lock" not in wiki.containers(), "the lock to be free", every_s=0.3)
+        finally:
+            process.kill()
+
+
+def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
+    records, shipped = wiki.message("history and ledger"), wiki.folder / "shipped"
+    for name in records:
+        (wiki.folder / f"{name}.json").unlink()
+    for digest in ("kept", "outdated"):
+        (shipped / digest).mkdir(parents=True)
+    with locked(wiki) as lock:
+        assert lock.greeting[0] == RECORDED["greeting"][0] == "this guard keeps a ledger\n"
+        lock.send(wiki.message("sign of life"))
+        lock.send(records)
+        assert {name: (wiki.folder / f"{name}.json").read_text() for name in records} == records
+        lock.send({"shipped": [*wiki.message("shipped")["shipped"], "kept"]})
+        assert [folder.name for folder in shipped.iterdir()] == ["kept"]
+
+
+def test_frozen_snapshots_are_listed_and_restored_and_new_ones_are_taken(wiki: Wiki) -> None:
+    frozen = json.loads(wiki.renamed(RECORDED["exchanges"]["snapshot list"]["received"][0]))["copies"]
+    assert {snapshot["reason"] for snapshot in frozen} == {"release", "failed", "restore"}
+    restore = wiki.message("snapshot restore")
+    with locked(wiki) as lock:
+        # 0.6.0 fails on a field that it does not know.
+        assert lock.snapshots(wiki.message("snapshot list")) == frozen
+        wiki.in_volume("echo later >/data/other")
+        assert lock.snapshots(wiki.message("snapshot measure")) == frozen
+
+        *_, aside = lock.snapshots(restore)
+        assert wiki.in_volume("ls /data; cat /data/journal") == "journal\nmigrated by 1\n"
+        assert (wiki.folder / "snapshots" / str(aside["number"]) / "0" / "other").read_text() == "later\n"
+
+        take = wiki.message("snapshot take")
+        *_, taken = lock.snapshots(take)
+        assert taken.keys() == aside.keys() == frozen[0].keys()
+        assert taken.items() >= take["snapshot"]["label"].items()
+        assert taken["number"] == aside["number"] + 1
+
+        restore["snapshot"]["number"] = 99
+        assert lock.send(restore)["error"]
+
+
+def test_kept_log_joins_the_frozen_ones(wiki: Wiki) -> None:
+    index = wiki.folder / "logs" / "index.json"
+    frozen = json.loads(index.read_bytes())["logs"]
+    container = wiki.create("old", "echo last words")
+    run("docker", "start", "--attach", container)
+    with locked(wiki) as lock:
+        lock.send(dict.fromkeys(wiki.message("keep_log"), container))
+    *earlier, added = json.loads(index.read_bytes())["logs"]
+    assert len(frozen) > 5
+    for before, now in zip(frozen, earlier, strict=True):
+        assert now.items() >= before.items()
+        assert index.with_name(f"{now['id']}.log.gz").exists()
+    assert added.keys() >= frozen[0].keys()
+    assert gzip.decompress(index.with_name(f"{container}.log.gz").read_bytes()).endswith(b"Z last words\n")
+
+
+@pytest.mark.parametrize(
+    ("is_closed", "expected"), [(False, {"old": "running"}), (True, {"old": "created", "new": "running"})]
+)
+def test_only_an_open_swap_is_reverted_when_rosterctl_ends(wiki: Wiki, expected: dict, *, is_closed: bool) -> None:
+    old, new = wiki.create("old"), wiki.create("new")
+    run("docker", "start", new)
+    swap, *_ = wiki.message("swaps")["swaps"]
+    before, *_ = swap["old"].values()
+    with locked(wiki) as lock:
+        lock.send({"swaps": [swap | {"old": {old: before}, "new": [new]}]})
+        if is_closed:
+            lock.send(wiki.message("no swaps"))
+    assert wiki.containers() == expected
