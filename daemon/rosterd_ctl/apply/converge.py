@@ -26,7 +26,7 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import retire, serving
-from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure
+from rosterd_ctl.remote.engine import ALL_FAILURES, FAILURES, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
@@ -76,7 +76,7 @@ class Convergence:
             if not self._unknown:  # the lock of a host that is lost may have started the old version again
                 self._retire_unreached(observed)
                 return self._conclude(observed, failures or attempt.failures)
-        except FAILURES as error:
+        except ALL_FAILURES as error:
             self._unknown.append(describe_error(error))
         return Result(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
 
@@ -112,7 +112,7 @@ class Convergence:
         """Note a failure of the block and go on, so that one service does not hold up the others."""
         try:
             yield
-        except FAILURES as error:
+        except ALL_FAILURES as error:
             self._errors[desired.name] = " ".join(describe_error(error).split())
             print_message(f"{desired.name}: {describe_error(error)}")
 

@@ -25,7 +25,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Plan, Step
 from rosterd_ctl.planning.roll_forward import drops_protection, roll_forward_services
 from rosterd_ctl.project.model import Document, Kind
-from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure
+from rosterd_ctl.remote.engine import ALL_FAILURES, FAILURES, describe_error, ignore_failure
 from rosterd_ctl.state.history import Outcome, Release
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.transfer.artifacts import Artifacts
@@ -56,7 +56,7 @@ class Rollout:
                 passed = self._passed_release()
                 ignore_interrupts()
                 self._records.require_locks()
-            except (KeyboardInterrupt, *FAILURES) as error:
+            except (KeyboardInterrupt, *ALL_FAILURES) as error:
                 ignore_interrupts()
                 self._cause = describe_error(error)
                 print_message(f"undoing the release: {self._cause}")
@@ -176,7 +176,7 @@ class Rollout:
         for operation in reversed(self._operations):
             try:
                 operation.revert()
-            except FAILURES as error:
+            except ALL_FAILURES as error:
                 print_message(f"{operation.name}: {describe_error(error)}")
 
     def _end_switches(self, decision: Decision) -> None:

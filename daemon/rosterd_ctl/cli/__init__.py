@@ -15,7 +15,7 @@ from rosterd_ctl.cli.verbose import protect_values
 from rosterd_ctl.console import interrupt_on_signals, print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.output import check_writes
-from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.engine import ALL_FAILURES, describe_error
 
 COMMANDS: Final = (
     hosts.setup,
@@ -65,7 +65,7 @@ def main() -> None:
     check_writes()
     try:
         app(prog_name="rosterctl")
-    except (*FAILURES, OSError) as error:
+    except ALL_FAILURES as error:
         print_message(f"rosterctl: {describe_error(error)}")
         sys.exit(error.exit_code if isinstance(error, CtlError) else 1)
     except Exception as error:

@@ -39,6 +39,8 @@ from rosterd_node.hosts.containers import PROXY_VARIABLES
 _CONNECTION_ERRORS: Final = (RequestException, HTTPError, ConnectionError, TimeoutError)
 FAILURES: Final = (CtlError, DockerException, *_CONNECTION_ERRORS)
 """What any call to an engine may raise. Any other OSError is a fault of this machine, or of our code."""
+ALL_FAILURES: Final = (*FAILURES, OSError)
+"""For where the cause makes no difference: an undo has to begin, or to go on."""
 _OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC)
 """The libraries report these as a lost connection too."""
 
@@ -296,13 +298,13 @@ def reporting_local_faults() -> Iterator[None]:
 class ignore_failure:  # noqa: N801  it is used like `contextlib.suppress`
     """Goes on after a failure of the block, and logs it with the reason why that is safe.
 
-    Without `kinds`, this passes over all of `FAILURES`. It passes over a fault of this machine too, since an undo has
-    to go on, but with a warning: what follows may otherwise look like a host's failure.
+    Without `kinds`, this passes over `ALL_FAILURES`. A fault of this machine gets a warning, since what follows may
+    otherwise look like a host's failure.
     """
 
     def __init__(self, reason: LiteralString, *kinds: type[Exception]) -> None:
         self._reason = reason
-        self._kinds = kinds or (*FAILURES, OSError)
+        self._kinds = kinds or ALL_FAILURES
 
     def __enter__(self) -> None:
         pass
@@ -317,7 +319,7 @@ class ignore_failure:  # noqa: N801  it is used like `contextlib.suppress`
 
 
 def describe_error(error: BaseException) -> str:
-    """Return the text for the user of Ctrl-C, of an OSError, or of one of `FAILURES`, and log where it arose."""
+    """Return the text for the user of Ctrl-C or of one of `ALL_FAILURES`, and log where it arose."""
     log.reported_error(error)
     if isinstance(error, CtlError):
         return str(error)

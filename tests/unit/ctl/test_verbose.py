@@ -24,7 +24,7 @@ from rosterd_ctl.jobs import run
 from rosterd_ctl.remote.conversation import Program
 from rosterd_ctl.remote.engine import FAILURES, describe_error, ignore_failure, reporting_local_faults
 from tests.simulation.releases.docker import Behaviour
-from tests.simulation.releases.world import World
+from tests.simulation.releases.world import Accident, World
 
 SECRET = "planted"  # noqa: S105
 
@@ -185,6 +185,33 @@ def test_local_fault_is_no_hosts_failure_but_lets_an_undo_go_on(capsys):
         Path("/dev/full").write_bytes(b"image")
     with pytest.raises(RequestError), reporting_local_faults():
         raise RequestError
+
+
+def test_release_is_undone_in_full_despite_local_faults(tmp_path):
+    def fail():
+        raise OSError(errno.EIO, "Input/output error")
+
+    def is_new_worker_running():
+        return "app2" in world.running("worker")
+
+    def is_old_worker_due():
+        return "undoing the release" in world.command.output and not world.running("worker")
+
+    world = World(tmp_path)
+    world.deploy()
+    workers = world.running("worker")
+    world.build()
+    faults = [
+        Accident(is_new_worker_running, fail),
+        Accident(is_old_worker_due, fail),
+        Accident(is_old_worker_due, fail),
+    ]
+    command = world.deploy(accidents=faults)
+    world.close()
+    assert all(fault.has_happened for fault in faults)
+    assert (command.exit_code, world.served(), world.running("worker")) == (1, {"app1"}, workers), command.output
+    assert "this machine" in command.output
+    assert "is lost" not in command.output
 
 
 def test_lack_of_file_descriptors_is_not_a_lost_connection():
