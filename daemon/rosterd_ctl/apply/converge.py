@@ -15,7 +15,7 @@ from typing import Final
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
 from rosterd_ctl.apply.migration import running_migrations
-from rosterd_ctl.apply.result import Result
+from rosterd_ctl.apply.result import Result, Setbacks
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -60,8 +60,9 @@ class Convergence:
         self._errors: dict[str, str] = {}
         """Why a service could not be put right."""
 
-    def converge(self, unknown: Sequence[str] = (), failures: Sequence[str] = ()) -> Result:
-        """Return how the release has ended. `failures` are those that no verification finds, such as a broken page."""
+    def converge(self, unknown: Sequence[str] = (), setbacks: Setbacks | None = None) -> Result:
+        """Return how the release has ended. If `unknown` gives any reason, it stays unfinished."""
+        setbacks = setbacks or Setbacks()
         self._unknown += unknown
         attempt = self._records.ledger.attempt
         try:
@@ -75,10 +76,10 @@ class Convergence:
             observed = self._await_desired_state(states)
             if not self._unknown:  # the lock of a host that is lost may have started the old version again
                 self._retire_unreached(observed)
-                return self._conclude(observed, failures or attempt.failures)
+                return self._conclude(observed, setbacks)
         except ALL_FAILURES as error:
             self._unknown.append(describe_error(error))
-        return Result(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)))
+        return Result(self._release.outcome, self._has_passed, list(dict.fromkeys(self._unknown)), setbacks)
 
     @property
     def _hosts(self) -> list[Host]:
@@ -113,7 +114,7 @@ class Convergence:
         try:
             yield
         except ALL_FAILURES as error:
-            self._errors[desired.name] = " ".join(describe_error(error).split())
+            self._errors[desired.name] = describe_error(error)
             print_message(f"{desired.name}: {describe_error(error)}")
 
     # --- what is missing -------------------------------------------------------------------------------------------
@@ -265,39 +266,37 @@ class Convergence:
 
     # --- the outcome -----------------------------------------------------------------------------------------------
 
-    def _conclude(self, observed: Observation, failures: Sequence[str]) -> Result:
+    def _conclude(self, observed: Observation, setbacks: Setbacks) -> Result:
         """Verify the release, tidy up, and record the outcome."""
-        problems = [*failures, *map(self._described, self._faults(observed))]
-        if problems:
+        faults = observed.faults(self._judged)
+        failures = self._records.ledger.attempt.failures
+        has_given_up = any(desired.is_given_up for desired in self._desired)
+        has_broken_site = bool(failures or setbacks.broken_sites)  # no verification finds a page that fails
+        if faults or has_given_up or has_broken_site:
             outcome = Outcome.PARTIAL
         elif self._has_passed:
             outcome = Outcome.KEPT
         else:
             outcome = Outcome.UNDONE
         excused = [desired for desired in self._desired if self._is_excused(desired)]
-        problems += [f"as before, {fault}" for fault in observed.faults(excused)]
-        migrations = [desired.name for desired in self._desired if desired.kind is Kind.MIGRATION]
-        problems += map(str, running_migrations(self._hosts, self._context.project, migrations))
+        migration_names = [desired.name for desired in self._desired if desired.kind is Kind.MIGRATION]
+        migrations = running_migrations(self._hosts, self._context.project, migration_names)
 
         ended = self._ended_release(outcome, observed)
         self._tidy_up(ended, observed)
         self._records.amend(ended)  # at last, so that a command which dies has not ended its release
-        return Result(outcome, self._has_passed, problems, observed)
-
-    def _faults(self, observed: Observation) -> list[Fault]:
-        """Return the faults that make the release partial, one for each service."""
-        faults = {}
-        for desired in self._desired:
-            if desired.is_given_up:
-                faults[desired.name] = Fault(desired.name, "has not got this release", rosterctl("logs", desired.name))
-        for fault in observed.faults(self._judged):
-            faults[fault.service] = fault
-        return list(faults.values())
-
-    def _described(self, fault: Fault) -> str:
-        if fault.service in self._errors:
-            return f"{fault.service} {fault.text}: {self._errors[fault.service]}"
-        return str(fault)
+        return Result(
+            outcome=outcome,
+            has_passed=self._has_passed,
+            setbacks=setbacks,
+            failures=failures,
+            desired=self._desired,
+            observed=observed,
+            faults=faults,
+            earlier_faults=observed.faults(excused),
+            errors=self._errors,
+            migrations=[migration.fault for migration in migrations],
+        )
 
     def _ended_release(self, outcome: Outcome, observed: Observation) -> Release:
         release = self._release

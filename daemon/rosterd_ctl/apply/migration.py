@@ -8,6 +8,7 @@ from typing import Final
 
 from docker.errors import APIError
 
+from rosterd_ctl.apply.verify import Fault
 from rosterd_ctl.console import print_message
 from rosterd_ctl.hints import docker_on
 from rosterd_ctl.remote.engine import ignore_failure
@@ -25,10 +26,14 @@ class RunningMigration:
         self._shown_until = ""
         self._began_at = self._reminded_at = time.monotonic()
 
-    def __str__(self) -> str:
-        """Return a line which says that it runs, and how to stop it."""
+    @property
+    def fault(self) -> Fault:
+        """That it still runs, with the command that stops it."""
         stop = docker_on(self._host.url, "stop", self._container.name)
-        return f"the migration {self._container.service} still runs on {self._host.name}: to stop it, run {stop}"
+        return Fault(self._container.service, f"still runs on {self._host.name}", stop)
+
+    def __str__(self) -> str:
+        return f"the migration {self.fault.state}: to stop it, run {self.fault.command}"
 
     def show_progress(self) -> None:
         """Print the new lines of its log, and now and then how to stop it."""

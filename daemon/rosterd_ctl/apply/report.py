@@ -1,12 +1,24 @@
-"""The last lines of a release: how it has ended."""
+"""The last lines of a release. One that was not kept ends with what runs now, why, and what to do.
+
+    now:  web and worker run release 1
+    why:  in release 2, worker has ended after its start
+    next: correct the fault, and deploy again
+    rosterctl: release 2 of shop is undone
+
+Scripts may read the first words of the last line, so those never change. Only the verification says what runs.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Sequence
+
+from rosterd_ctl.apply.desired import DesiredService, Version
 from rosterd_ctl.apply.result import Result
+from rosterd_ctl.apply.verify import Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning.plan import Action, Plan
+from rosterd_ctl.planning.plan import Plan
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import Outcome, Release
 
@@ -16,39 +28,214 @@ def report_release(release: Release, plan: Plan, result: Result, duration_s: flo
     title = f"release {release.number} of {plan.result.name}"
     if release.is_restart:
         title += " (a restart)"
-    if result.outcome is Outcome.KEPT:
-        for problem in result.problems:
-            print_message(f"warning: {problem}")
-        for site in plan.result.services_of_kind(Kind.SITE):
-            if result.observed and (urls := result.observed.serving.urls_of(site.name)):
-                print_message(f"{site.name}: {' '.join(urls)}")
-            if result.observed and (cause := result.observed.serving.closed_reason(site.name)):
-                print_message(f"note: {site.name}: {cause}")
-        without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
-        print_message(f"done: {title}{without} in {duration_s:.0f} s")
-        return
-    summary = _summary(title, result)
-    if not result.has_passed and any(step.action is Action.MIGRATE for step in plan.steps):
-        summary += "; what a migration has changed stays"
-    raise CtlError(summary)
+    if result.outcome is not Outcome.KEPT:
+        _print_part("now", _present_state(result))
+        _print_part("why", _causes(release, result))
+        _print_part("next", _remedies(release, result))
+        raise CtlError(_last_line(title, result))
+
+    _print_warnings(result)
+    for site in plan.result.services_of_kind(Kind.SITE):
+        if result.observed and (urls := result.observed.serving.urls_of(site.name)):
+            print_message(f"{site.name}: {' '.join(urls)}")
+        if result.observed and (cause := result.observed.serving.closed_reason(site.name)):
+            print_message(f"note: {site.name}: {cause}")
+    without = f", without the changes to {', '.join(plan.behind)}" if plan.behind else ""
+    print_message(f"done: {title}{without} in {duration_s:.0f} s")
 
 
 def report_recovery(release: Release, result: Result) -> None:
-    """Print how the release of a run that had died has ended. Raises CtlError if it is still unfinished."""
-    summary = _summary(f"release {release.number}", result)
-    if result.outcome.is_open:
-        raise CtlError(summary)
-    print_message(summary)
+    """Print how the release of a command that had died has ended. Raises CtlError if it is still unfinished."""
+    last_line = _last_line(f"release {release.number}", result)
+    if result.outcome in (Outcome.KEPT, Outcome.UNDONE):
+        _print_warnings(result)
+    else:
+        _print_part("now", _present_state(result))
+        _print_part("why", _causes(release, result))
+    if result.outcome.is_open:  # otherwise the command goes on, and may be the remedy itself
+        _print_part("next", _remedies(release, result))
+        raise CtlError(last_line)
+    print_message(last_line)
 
 
-def _summary(title: str, result: Result) -> str:
-    problems = "; ".join(result.problems)
+def _print_warnings(result: Result) -> None:
+    for fault in result.earlier_faults:
+        print_message(f"warning: as before, {fault}")
+    for migration in result.migrations:
+        print_message(f"warning: the migration {migration.state}: to stop it, run {migration.command}")
+
+
+def _print_part(label: str, statements: Iterable[str]) -> None:
+    """Print each statement once, on a line of its own, and the label before the first."""
+    prefix = f"{label}:"
+    for statement in dict.fromkeys(statements):
+        print_message(f"{prefix:<5} {' '.join(statement.split())}")
+        prefix = ""
+
+
+def _last_line(title: str, result: Result) -> str:
     if result.outcome.is_open:
-        return f"{title} is unfinished: {problems}. Mend that, and run {rosterctl('deploy')} or {rosterctl('rollback')}"
-    if result.outcome is Outcome.PARTIAL and result.has_passed:
-        return f"only a part of {title} runs: {problems}"
-    if result.outcome is Outcome.PARTIAL:
-        return f"{title} has failed, and the version before is not back in full: {problems}"
-    if problems:
-        return f"{title} is {result.outcome}, but {problems}"
-    return f"{title} is {result.outcome}"
+        return f"{title} is unfinished"
+    if result.outcome is not Outcome.PARTIAL:
+        line, separator = f"{title} is {result.outcome}", ", but"
+    elif result.has_passed:
+        line, separator = f"only a part of {title} runs", ":"
+    else:
+        line, separator = f"{title} has failed, and the version before is not back in full", ":"
+    names = [fault.service for fault in (*result.faults, *result.earlier_faults, *result.migrations)]
+    names += result.setbacks.broken_sites
+    if troubled := list(dict.fromkeys(names or _given_up(result))):
+        line += f"{separator} {_subject(troubled, 'needs', 'need')} attention"
+    return line
+
+
+# --- now -----------------------------------------------------------------------------------------------------------
+
+
+def _present_state(result: Result) -> Iterator[str]:
+    """Yield what is wrong with each service, and then which version the others of the release run."""
+    if result.observed is None:
+        yield f"either version may be running: {rosterctl('ps')} shows which"
+        return
+    for fault in result.faults:
+        yield fault.state
+    for fault in result.earlier_faults:
+        yield f"as before, {fault.state}"
+    yield from _versions(result, result.observed)
+    for migration in result.migrations:
+        yield f"the migration {migration.state}"
+    has_migrated = any(desired.kind is Kind.MIGRATION and desired.version is Version.NEW for desired in result.desired)
+    if has_migrated and not result.has_passed:
+        yield "what a migration has changed stays"
+
+
+def _versions(result: Result, observed: Observation) -> Iterator[str]:
+    """Yield the version of each service that the release was to change. One with a fault is never said to run."""
+    faulty = {fault.service for fault in (*result.faults, *result.earlier_faults)}
+    by_version: dict[str, list[str]] = {}
+    never_started = []
+    has_changed_any = False
+    for desired in result.desired:
+        if desired.kind is Kind.MIGRATION or desired.version in (Version.ANY, Version.NONE):
+            continue
+        has_changed_any = True
+        if desired.name in faulty:
+            continue
+        version = " and ".join(sorted({container.origin for _, container in observed.running(desired)}))
+        if not version:
+            if desired.version is Version.OLD and not desired.before:
+                never_started.append(desired.name)
+        elif special := _special_version(desired, version, result):
+            yield special
+        else:
+            by_version.setdefault(version, []).append(desired.name)
+
+    for version, names in by_version.items():
+        yield f"{_subject(names, 'runs', 'run')} {version}"
+    if never_started:
+        yield f"{_subject(never_started, 'is', 'are')} not running, as before"
+    if not has_changed_any:
+        yield "no site, worker or data service was replaced"
+
+
+def _special_version(desired: DesiredService, version: str, result: Result) -> str:
+    """Return the line for a service whose version needs an explanation; empty for any other."""
+    name, is_new = desired.name, desired.version is Version.NEW
+    if name in result.setbacks.broken_sites and is_new:
+        return f"{name} runs {version} although that has failed, since there is no way back"
+    if name in result.setbacks.broken_sites:
+        return f"{name} is back on {version}, but does not serve as it did"
+    if desired.is_given_up:
+        return f"{name} has not got this release, and runs {version}"
+    if is_new and not result.has_passed:
+        return f"{name} runs {version}, since a data service is never taken back"
+    return ""
+
+
+# --- why -----------------------------------------------------------------------------------------------------------
+
+
+def _causes(release: Release, result: Result) -> list[str]:
+    setbacks = result.setbacks
+    causes = []
+    if setbacks.is_interrupted:
+        causes.append("the command was interrupted")
+    elif setbacks.cause:
+        causes.append(f"{_occasion(release, result)}, {setbacks.cause}")
+    else:
+        causes += result.failures
+    for name, error in setbacks.given_up.items():
+        causes.append(f"{name} was left out: {_occasion(release, result)}, {error}")
+    for name, failure in setbacks.broken_sites.items():
+        causes.append(f"the old version of {name} no longer serves: {failure}")
+    for name, error in result.errors.items():
+        causes.append(f"{name} could not be put right: {error}")
+    causes += [problem for problem in result.problems if problem != setbacks.cause]
+    if causes:
+        return causes
+    if given_up := _given_up(result):
+        return [f"the release had passed, but {_subject(given_up, 'was', 'were')} then taken back"]
+    if result.has_passed:
+        return ["the release had passed, but its final verification has found that fault"]
+    return ["its command had died before the verdict"]
+
+
+def _occasion(release: Release, result: Result) -> str:
+    """Return when a cause was seen, so that nobody takes it for the present state."""
+    if result.failures:
+        return f"at the first start of release {release.number}"
+    if release.is_restart:
+        return "in the restart"
+    if release.rollback_to:
+        return f"in the rollback to release {release.rollback_to}"
+    return f"in release {release.number}"
+
+
+# --- next ----------------------------------------------------------------------------------------------------------
+
+
+def _remedies(release: Release, result: Result) -> Iterator[str]:
+    if result.outcome.is_open:
+        yield f"mend that, and run {rosterctl('deploy')} or {rosterctl('rollback')}: each ends this release first"
+        return
+    for fault in (*result.faults, *result.earlier_faults):
+        if fault.service not in result.errors:
+            yield f"run {fault.command}"
+    for name in _given_up(result):
+        if name in result.setbacks.given_up or not result.failures:  # otherwise it has just stayed with its site
+            yield f"run {rosterctl('logs', name)}"
+    for migration in result.migrations:
+        yield f"let the migration end, or stop it with {migration.command}"
+    yield _next_release(release, result)
+
+
+def _next_release(release: Release, result: Result) -> str:
+    """Return the advice for the next attempt."""
+    broken_sites = list(result.setbacks.broken_sites)
+    if result.failures:
+        return "deploy a fix: a rollback would meet the same data"
+    if broken_sites:
+        return f"deploy a fix, or restore the data of {_join(broken_sites)}"
+    if result.setbacks.is_interrupted:
+        return "to try again, repeat the command"
+    if release.is_restart:
+        return "correct the fault, and restart again"
+    if release.rollback_to and result.has_passed:
+        return "correct the fault, and repeat the rollback"
+    if release.rollback_to:
+        return f"deploy a fix, or roll back to another release that {rosterctl('history')} lists"
+    return "correct the fault, and deploy again"
+
+
+def _given_up(result: Result) -> list[str]:
+    return [desired.name for desired in result.desired if desired.is_given_up]
+
+
+def _subject(names: Sequence[str], singular: str, plural: str) -> str:
+    """Return names with their verb, such as "web and worker run"."""
+    return f"{_join(names)} {singular if len(names) == 1 else plural}"
+
+
+def _join(names: Sequence[str]) -> str:
+    *others, last = names
+    return f"{', '.join(others)} and {last}" if others else last

@@ -7,7 +7,7 @@ there can therefore undo it, or finish it.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from rosterd_ctl.apply.context import ApplyContext
@@ -18,7 +18,7 @@ from rosterd_ctl.apply.operations.migration import Migration
 from rosterd_ctl.apply.operations.site import Site
 from rosterd_ctl.apply.operations.worker import Worker
 from rosterd_ctl.apply.proxies import proxies_following
-from rosterd_ctl.apply.result import Result
+from rosterd_ctl.apply.result import Result, Setbacks
 from rosterd_ctl.apply.switch import Decision, SiteSwitch
 from rosterd_ctl.console import ignore_interrupts, on_interrupt, print_message
 from rosterd_ctl.errors import CtlError
@@ -43,6 +43,7 @@ class Rollout:
         self._trial = Trial(context, records, documents, self._check_sites)
         self._operations: list[Operation] = []
         """Those that have begun, and were not given up."""
+        self._given_up: dict[str, str] = {}
         self._cause = ""
         self._is_interrupted = False
 
@@ -60,6 +61,8 @@ class Rollout:
                 ignore_interrupts()
                 self._cause = describe_error(error)
                 print_message(f"undoing the release: {self._cause}")
+                if isinstance(error, SiteFailed) and error.reason:
+                    self._cause += f": {error.reason}"
                 self._revert()
                 self._roll_forward_if_stranded(plan)
             else:
@@ -131,6 +134,7 @@ class Rollout:
             if not operation.is_optional:
                 raise
             print_message(f"going on without {operation.name}: {describe_error(error)}")
+            self._given_up[operation.name] = describe_error(error)
             operation.revert()
             self._operations.remove(operation)
 
@@ -203,7 +207,8 @@ class Rollout:
         services = roll_forward_services(plan, stranded)
         for name in services:
             print_message(f"{name}: starting the new version after all, since there is no way back")
-        self._records.ledger = self._records.ledger.with_failures(self._failures(running=stranded))
+        failure = f"release {self._records.release.number} had failed at its first start ({self._cause}): deploy a fix"
+        self._records.ledger = self._records.ledger.with_failures([failure])
         self._record(replace(self._records.release, outcome=Outcome.FINISHING, replaced=services))
 
     def _is_stranded(self, site: Site) -> bool:
@@ -222,24 +227,13 @@ class Rollout:
                 reverted += [part.name for part in operation.parts if part.has_old]
         return any(site.step.uses(name) for name in reverted)
 
-    def _failures(self, running: Sequence[str] = ()) -> list[str]:
-        """Return both errors of each site whose undo has not helped. `running` are those that are rolled forward."""
-        failures = []
-        for switch in self._switches:
-            aftermath = switch.aftermath
-            if not aftermath.old_failure:
-                continue
-            new = f"the new version of {switch.name} has failed ({aftermath.new_failure or self._cause})"
-            old = f"the old one no longer serves ({aftermath.old_failure})"
-            if switch.name in running:
-                failures.append(f"{new}, but runs, since {old}: deploy a fix")
-            else:
-                failures.append(f"{new}, and {old}: deploy a fix, or restore its data")
-        return failures
-
     # --- the end ---------------------------------------------------------------------------------------------------
 
     def _converge(self) -> Result:
         unended = [f"the switch of {switch.name} has not ended" for switch in self._switches if not switch.has_ended]
-        failures = self._records.ledger.attempt.failures or self._failures()
-        return Convergence(self._context, self._records, self._artifacts).converge(unended, failures)
+        broken_sites = {}
+        for switch in self._switches:
+            if switch.aftermath.old_failure:
+                broken_sites[switch.name] = switch.aftermath.old_failure
+        setbacks = Setbacks(self._cause, self._is_interrupted, self._given_up, broken_sites)
+        return Convergence(self._context, self._records, self._artifacts).converge(unended, setbacks)

@@ -75,6 +75,10 @@ class SiteSwitch(threading.Thread):
         self._state = ""
         """The balancer's token for its state machine."""
         self._has_command_failed = False
+        self._was_told_to_start = False
+        self._last_line = ""
+        self._start_error = ""
+        self._balancer_error = ""
         self._decision = Decision.PENDING
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._has_news = threading.Event()
@@ -87,6 +91,13 @@ class SiteSwitch(threading.Thread):
     def has_ended(self) -> bool:
         """True if the balancer has ended the switch. The thread also ends when the balancer is lost."""
         return self.exit_code is not None
+
+    @property
+    def failure(self) -> str:
+        """Why the new version has failed, in one line. A balancer of 0.5.0 does not tell."""
+        if not self._was_told_to_start:  # the balancer has refused to begin
+            return self._last_line
+        return self._start_error or self.aftermath.new_failure or self._balancer_error
 
     def ask_again(self) -> None:
         """Clear `has_passed` until the balancer has confirmed it."""
@@ -108,6 +119,7 @@ class SiteSwitch(threading.Thread):
                 while not self.has_ended:
                     self._exchange(number)
             except CtlError as error:
+                self._balancer_error = str(error)
                 self._print(str(error))
 
     def _exchange(self, number: int) -> None:
@@ -123,6 +135,8 @@ class SiteSwitch(threading.Thread):
                 except FAILURES as error:
                     self._print(describe_error(error))
                     self._has_command_failed = True
+                    if command.verb in (Verb.START, Verb.ADMIT):  # the balancer learns only that it has failed
+                        self._start_error = describe_error(error)
         self.exit_code = answer.exit_code
 
     def _await_news(self) -> None:
@@ -132,6 +146,7 @@ class SiteSwitch(threading.Thread):
             self._has_news.clear()
 
     def _print(self, text: str) -> None:
+        self._last_line = text
         print_message(f"{self.name}: {text}")
 
     @contextlib.contextmanager
@@ -214,6 +229,7 @@ class SiteSwitch(threading.Thread):
         hosts = self._context.hosts
         match command.verb:
             case Verb.START if self._site:
+                self._was_told_to_start = True
                 if self._request.stops_first:
                     self._is_holding = self._site.has_old
                     self._site.stop_old()

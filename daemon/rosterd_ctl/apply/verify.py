@@ -31,8 +31,12 @@ class Fault:
     is_only_unhealthy: bool = False
     """It runs, and may just have a HEALTHCHECK that cannot pass."""
 
+    @property
+    def state(self) -> str:
+        return f"{self.service} {self.text}"
+
     def __str__(self) -> str:
-        return f"{self.service} {self.text}: run {self.command}"
+        return f"{self.state}: run {self.command}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from rosterd_ctl.state.history import Outcome
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.sequences import violation
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World, site
+from tests.unit.ctl.endings import ending
 
 SWITCHED = "the new version gets all requests"
 
@@ -74,7 +75,7 @@ def test_a_rollback_that_has_died_reaches_its_target_when_it_is_repeated(world, 
 def test_a_rollback_takes_the_site_back_while_the_worker_crashes_in_both_versions(world):
     release(world)
     world.web1.docker.broken.add("worker")
-    ends(world.roll_back(), 1, "rosterctl logs worker")
+    assert "rosterctl logs worker" in ending(ends(world.roll_back(), 1, "only a part of", "worker")).next
     assert world.served() == {"app1"}
     assert world.history().releases[-1].outcome is Outcome.PARTIAL
 
@@ -151,7 +152,8 @@ def test_a_volume_that_is_gone_is_created_anew_only_on_request(empty, volume):
 def test_a_migration_that_hangs_outlasts_a_cancel_and_a_rollback(world):
     release(world)
     world.build(migrate=Behaviour.RUNS)
-    ends(world.deploy(accidents=[Accident("migrate | this is app3", world.cancel)]), 1, "stop shop-migrate-")
+    command = ends(world.deploy(accidents=[Accident("migrate | this is app3", world.cancel)]), 1, "migrate")
+    assert "stop shop-migrate-" in ending(command).next
     ends(world.roll_back(), 0)
     assert (world.served(), world.running("migrate")) == ({"app1"}, ["app3"])
 
@@ -250,8 +252,25 @@ def test_a_rollback_goes_back_once_a_partial_undo_has_healed(world):
     (database,) = world.web1.docker.running("db")
     database.behaviour, database.changes_at = Behaviour.CRASHES, world.scheduler.now
     world.build(web=Behaviour.FAILS_REQUESTS)
-    ends(world.deploy(), 1, "rosterctl logs db")
+    assert "rosterctl logs db" in ending(ends(world.deploy(), 1, "db")).next
     database.behaviour = Behaviour.RUNS
     world.wait(30)
     ends(world.roll_back(), 0)
     assert world.served() == {"app1"}
+
+
+@pytest.mark.parametrize(
+    ("flaw", "cause"),
+    [
+        ({"web": Behaviour.FAILS_REQUESTS}, "its requests fail"),
+        ({"web": Behaviour.FAILS_CHECKS}, "fails its health check"),
+        ({"worker": Behaviour.CRASHES}, "worker has ended"),
+        ({"migrate": Behaviour.CRASHES}, "migrate has failed"),
+    ],
+)
+def test_a_failed_release_ends_with_what_runs_and_its_own_cause(world, flaw, cause):
+    world.build(**flaw)
+    command = ends(world.deploy(), 1)
+    assert command.last_line == "release 2 of shop is undone"
+    assert "web and worker run release 1" in ending(command).now
+    assert cause in ending(command).why

@@ -8,6 +8,7 @@ import pytest
 from rosterd_ctl.state.history import RESTORABLE
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, Accident, World
+from tests.unit.ctl.endings import ending
 
 SWITCHED = "the new version gets all requests"
 
@@ -76,7 +77,7 @@ def test_a_restart_that_does_not_help_fails_and_leaves_the_way_back(world):
     ends(world.deploy(), 0)
     (worker,) = world.web1.docker.running("worker")
     worker.image["Behaviours"]["worker"] = Behaviour.CRASHES
-    ends(world.restart("worker"), 1, "keeps crashing")
+    assert "keeps crashing" in ending(ends(world.restart("worker"), 1, "worker")).now
     ends(world.roll_back(), 0)
     assert world.running("worker") == ["app1"]
 

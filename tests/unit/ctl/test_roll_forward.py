@@ -7,6 +7,7 @@ import pytest
 from rosterd_ctl.state.history import Outcome
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident, World, site, worker
+from tests.unit.ctl.endings import ending
 
 
 @pytest.fixture
@@ -35,8 +36,12 @@ def test_the_version_that_serves_runs_with_its_workers_until_a_fix(world):
     world.build("blog")
     command = world.deploy()
     assert command.exit_code == 1
-    assert "its requests fail" in command.last_line
-    assert "no longer serves" in command.last_line
+    now, why, advice = ending(command)
+    assert command.last_line.startswith("only a part of release 2 of shop runs")
+    assert "web runs release 2" in now
+    assert "its requests fail" in why
+    assert "no longer serves" in why
+    assert "deploy a fix" in advice
     assert (world.served(), world.running("worker")) == ({"app2"}, ["app2"])
     assert (world.served("blog"), world.running("feeds")) == ({"blog1"}, ["blog1"])
     last = world.history().live_releases[-1]
@@ -46,8 +51,28 @@ def test_the_version_that_serves_runs_with_its_workers_until_a_fix(world):
     assert (world.deploy().exit_code, world.served(), world.served("blog")) == (0, {"app3"}, {"blog2"})
 
 
+def test_a_version_that_ends_at_its_second_start_is_not_said_to_run(world):
+    def crash_from_now_on():
+        world.web1.docker.on_start = lambda container: container.service == "web" and container.end(1)
+
+    world.build(web=Behaviour.FAILS_REQUESTS)
+    command = world.deploy(accidents=[Accident("after all", crash_from_now_on)])
+    assert "web keeps crashing" in ending(command).now
+    assert "web runs" not in "\n".join(ending(command))
+
+
+def test_the_next_command_finishes_it_and_does_not_call_it_kept(world):
+    world.build(web=Behaviour.FAILS_REQUESTS)
+    assert world.deploy(accidents=[Accident("web: starting shop-web", world.kill)]).exit_code is None
+    assert world.deploy("web").exit_code == 1
+    assert (world.served(), world.running("worker")) == ({"app2"}, ["app2"])
+    assert world.history().releases[1].outcome is Outcome.PARTIAL
+
+
 def assert_stays_undone(world, command):
-    assert "no longer serves" in command.last_line, command.output
+    assert command.last_line.startswith("release 2 of shop has failed, and"), command.output
+    assert "no longer serves" in ending(command).why
+    assert "web runs" not in ending(command).now
     assert (command.exit_code, world.served(), world.running("worker")) == (1, set(), ["app1"])
     last = world.history().releases[-1]
     assert (last.outcome, last.is_live) == (Outcome.PARTIAL, False)

@@ -25,6 +25,11 @@ REMIND_S: Final = 15.0
 class SiteFailed(CtlError):
     """A site's switch has ended without the rollout's decision, or an app behind it has died."""
 
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message)
+        self.reason = reason
+        """The details, which the switch has already printed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Trial:

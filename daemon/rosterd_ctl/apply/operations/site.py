@@ -117,7 +117,7 @@ class Site(Operation):
     def check(self) -> None:
         """Raise SiteFailed if the switch has given up, or if an app has died behind the new site."""
         if self.switch and not self.switch.is_alive():
-            raise SiteFailed(f"{self.name} has failed")
+            raise SiteFailed(f"{self.name} has failed", self.switch.failure or "see its lines above")
         if self.containers.started_at is None or self.is_going_back:
             return
         try:
