@@ -72,7 +72,7 @@ def test_only_a_verified_version_stays(lab: Lab, web: Host) -> None:
         assert "GET /cart" in shop.deploy(1, FAILS="1")
         assert "GET /cart?a=1&b" in shop.deploy(1, "--skip-init --try '/cart?a=1&b'", FAILS="1")
         assert "ValueError" in shop.deploy(1, "--skip-init", FAILS="a crash at the start")
-        shop.deploy(1, "--skip-init", PROBE="raise SystemExit(1)")
+        assert "no database" in shop.deploy(1, "--skip-init", PROBE="raise SystemExit('no database')")
         assert "no such table" in shop.deploy(1, MIGRATE="raise SystemExit('no such table')")
 
         # Of two deploys at once, the later one is refused, or finds nothing left to do.

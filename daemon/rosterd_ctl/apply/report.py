@@ -218,13 +218,15 @@ def _next_release(release: Release, result: Result) -> str:
         return f"deploy a fix, or restore the data of {_join(broken_sites)}"
     if result.setbacks.is_interrupted:
         return "to try again, repeat the command"
-    if release.is_restart:
-        return "correct the fault, and restart again"
-    if release.rollback_to and result.has_passed:
-        return "correct the fault, and repeat the rollback"
-    if release.rollback_to:
+    if release.rollback_to and not result.has_passed:
         return f"deploy a fix, or roll back to another release that {rosterctl('history')} lists"
-    return "correct the fault, and deploy again"
+    return f"correct the fault, and {_verb(release)} again"
+
+
+def _verb(release: Release) -> str:
+    if release.is_restart:
+        return "restart"
+    return "roll back" if release.rollback_to else "deploy"
 
 
 def _given_up(result: Result) -> list[str]:

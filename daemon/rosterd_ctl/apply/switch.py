@@ -15,6 +15,7 @@ from typing import Final, Protocol
 
 from rosterd_ctl import log
 from rosterd_ctl.apply.context import ApplyContext
+from rosterd_ctl.apply.diagnosis import last_output
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
@@ -247,7 +248,7 @@ class SiteSwitch(threading.Thread):
             case Verb.LOGS:
                 for container in command.containers:
                     host = hosts[container.host]
-                    self._print(f"the last log lines on {host.name}:\n{host.last_lines(container.id)}")
+                    self._print(f"the last log lines on {host.name}:\n{last_output(host, container.id)}")
             case Verb.REMOVE:
                 in_parallel(lambda gone: hosts[gone.host].remove(gone.id), command.containers)
 

@@ -17,6 +17,8 @@ from rosterd_ctl.remote.serving import Server, Serving
 
 STEADY_S: Final = 10.0
 """A container that has run for so long has not died at its start."""
+MAX_QUOTED: Final = 120
+"""A fault quotes so many characters of a HEALTHCHECK's output, which may be a whole page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,4 +166,7 @@ def _crashes(container: Container, host: HostState) -> Iterator[Fault]:
     elif container.status == "paused":
         yield Fault(name, f"is paused on {host.name}", docker_on(host.url, "unpause", container.name))
     elif container.health == "unhealthy":
-        yield Fault(name, f"fails its HEALTHCHECK on {host.name}", logs, is_only_unhealthy=True)
+        text = f"fails its HEALTHCHECK on {host.name}"
+        if container.health_output:
+            text += f" ({container.health_output.splitlines()[-1][:MAX_QUOTED]})"
+        yield Fault(name, text, logs, is_only_unhealthy=True)

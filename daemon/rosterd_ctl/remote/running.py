@@ -60,6 +60,8 @@ class Container:
     started_at: float = 0.0
     restart_policy: Document = field(default_factory=dict)
     healthcheck: Healthcheck = Healthcheck()
+    health_output: str = field(default="", compare=False)
+    """What Docker's last run of the HEALTHCHECK has printed, if that has failed."""
 
     @property
     def short_id(self) -> str:
@@ -167,6 +169,7 @@ def parse_container(inspected: Document) -> Container:
         started_at=datetime.fromisoformat(state["StartedAt"]).timestamp(),
         restart_policy=inspected["HostConfig"]["RestartPolicy"],
         healthcheck=parse_healthcheck(inspected["Config"]),
+        health_output=_failed_probe_output(state),
         image_id=inspected["Image"],
         environment=parse_environment(inspected),
         mounts=_parse_mounts(inspected),
@@ -182,6 +185,13 @@ def _parse_port_bindings(bindings: Document) -> tuple[Port, ...]:
         fixed = [binding for binding in published or () if binding["HostPort"].isdigit()]
         ports += [Port(binding["HostIp"], int(binding["HostPort"]), protocol) for binding in fixed]
     return tuple(ports)
+
+
+def _failed_probe_output(state: Document) -> str:
+    probes = (state.get("Health") or {}).get("Log")
+    if not probes or probes[-1]["ExitCode"] == 0:
+        return ""
+    return probes[-1]["Output"].strip() or f"no output, and exit code {probes[-1]['ExitCode']}"
 
 
 def parse_healthcheck(config: Document) -> Healthcheck:

@@ -57,7 +57,7 @@ def test_a_version_that_ends_at_its_second_start_is_not_said_to_run(world):
 
     world.build(web=Behaviour.FAILS_REQUESTS)
     command = world.deploy(accidents=[Accident("after all", crash_from_now_on)])
-    assert "web keeps crashing" in ending(command).now
+    assert "web has ended" in ending(command).now
     assert "web runs" not in "\n".join(ending(command))
 
 

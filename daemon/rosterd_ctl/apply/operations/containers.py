@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
+from rosterd_ctl.apply.diagnosis import last_output
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -31,6 +32,7 @@ class ServiceContainers:
         """For each host, what its lock has to know in order to return to the old containers."""
         self.started_at: float | None = None
         self.has_failed = False
+        self.has_printed_log = False
 
     @property
     def has_old(self) -> bool:
@@ -125,11 +127,15 @@ class ServiceContainers:
         return time.monotonic() >= self.started_at + STEADY_S
 
     def timeout(self, awaited: str, limit_s: float) -> CtlError:
-        """Return the error for new containers that were not ready in time."""
+        """Print the output of the new containers whose HEALTHCHECK has not passed in time, and return the error."""
+        for host, container in self.inspect_new():
+            if container.health == "starting":
+                self.print_log(host, container)
         return CtlError(f"waited {limit_s:g} s for {awaited}: if it needs longer, raise --wait")
 
     def print_log(self, host: Host, container: Container) -> None:
-        lines = host.last_lines(container.id)
+        self.has_printed_log = True
+        lines = last_output(host, container.id)
         print_message(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{lines}")
 
     def _failure(self, host: Host, container: Container, what: str) -> CtlError:

@@ -190,7 +190,7 @@ class Site(Operation):
     def _print_app_logs(self) -> None:
         """Print the log of each app that has not shown it yet, since a proxy's own log seldom has the cause."""
         for app in self._apps:
-            if app.started_at is not None and not app.has_failed:
+            if app.started_at is not None and not app.has_printed_log:
                 with ignore_failure("the undo needs no log"):
                     host, container = app.inspect_new()[0]
                     app.print_log(host, container)
