@@ -45,7 +45,7 @@ FIRST_INTERVALS_S: Final = (0.03, 0.05, 0.05, 0.1, 0.1)
 LOOK_AFTER_S: Final = 5.0
 """The client lists the containers again after this time. The balancers notice a crash long before."""
 
-SILENT: Final = "it does not respond, or its rosterd is stopped"
+SILENT: Final = "it does not respond in time: its rosterd may be busy or stopped"
 FIRST_WITH_SWITCH: Final = (0, 4)
 
 SWITCH_BACK_S: Final = 10.0
@@ -167,6 +167,7 @@ class _Balancers:
             },
             older=tuple(each.node for each in older),
             problems=list(_problems(deploy, uses)),
+            findings=_findings(deploy, uses),
             check_statuses=frozenset(use.check_status for found in uses.values() for use in found.values()) - {0},
             tried=await self._try(deploy, standings),
             worse_on_older=await self._worse_on_older(deploy, members, older),
@@ -242,6 +243,18 @@ def _problems(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]
         else:
             reasons = verdicts.not_idle(found, deploy.options.skipped)
         yield from _of_container(node, reasons, found)
+
+
+def _findings(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> list[str] | None:
+    """Return the problems that a balancer has seen in a container; None if no balancer has given a verdict."""
+    answered = {}
+    for node, found in uses.items():
+        if known := {balancer: verdict for balancer, verdict in found.items() if not verdict.unknown}:
+            answered[node] = known
+    if not answered:
+        return None
+    problems = set(_problems(deploy, uses))  # a silent balancer may have the service that the others lack
+    return [finding for finding in _problems(deploy, answered) if finding in problems]
 
 
 def _rehearsers(subject: Subject, standings: Mapping[Node, Standing]) -> list[Node]:

@@ -188,6 +188,8 @@ class Facts:
     older: tuple[str, ...] = ()
     problems: Sequence[str] = ()
     """Why the containers that are starting are not healthy yet, or why those that go are not idle."""
+    findings: Sequence[str] | None = None
+    """Those of the problems that are a container's own. None if no balancer has given a verdict."""
     check_statuses: frozenset[int] = frozenset()
     """Those with which the containers that are starting fail their health checks."""
     tried: Mapping[str, Tried] = field(default_factory=dict)
@@ -521,12 +523,16 @@ def _awaits_only_healthcheck(facts: Facts, containers: Sequence[Container]) -> b
 
 
 def _why_not_up(deploy: Deploy, facts: Facts, containers: Sequence[Container]) -> list[str]:
-    problems = [*filter(None, [facts.silence]), *facts.problems]
+    """Return what is missing, with the containers' own problems first: a slow balancer must not hide those."""
+    own = list(facts.findings or ())
+    others = [*filter(None, [facts.silence]), *(problem for problem in facts.problems if problem not in own)]
+    if others and facts.findings is None and deploy.startup.last_finding:
+        own.append(f"{deploy.startup.last_finding}, when a balancer last responded")
     if starting := [container for container in containers if container.health == STARTING]:
-        problems.append(f"{_names(deploy, starting)} has not passed its HEALTHCHECK yet")
+        own.append(f"{_names(deploy, starting)} has not passed its HEALTHCHECK yet")
     elif strangers := [container for container in containers if container.ref not in facts.identities]:
-        problems.append(f"{_names(deploy, strangers)} has not joined the cluster: {_REGISTRAR_SAYS}")
-    return problems
+        others.append(f"{_names(deploy, strangers)} has not joined the cluster: {_REGISTRAR_SAYS}")
+    return [*own, *others]
 
 
 def _take_new(deploy: Deploy, facts: Facts) -> Decision:
@@ -895,7 +901,10 @@ def _start_limit_s(deploy: Deploy, containers: Sequence[Container]) -> float:
 
 
 def _with_startup(deploy: Deploy, facts: Facts, containers: Sequence[Container]) -> Deploy:
-    return replace(deploy, startup=deploy.startup.after(facts.now - deploy.since, containers, facts.check_statuses))
+    startup = deploy.startup.after(facts.now - deploy.since, containers, facts.check_statuses)
+    if facts.findings is not None:
+        startup = replace(startup, last_finding=next(iter(facts.findings), ""))
+    return replace(deploy, startup=startup)
 
 
 def _slow_start_s(facts: Facts) -> float:

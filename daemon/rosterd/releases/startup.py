@@ -22,6 +22,8 @@ class Startup:
     """When no HEALTHCHECK was left to pass."""
     erring_from_s: float | None = None
     is_broken: bool = False
+    last_finding: str = ""
+    """What was wrong with the containers when a balancer last gave a verdict."""
 
     def after(self, elapsed_s: float, containers: Sequence[Container], statuses: Collection[int]) -> Startup:
         """`statuses` are those of the balancers' failed health checks. There may be none while a check runs."""

@@ -439,3 +439,32 @@ def test_missed_answer_does_not_end_the_watch(watched_s):
         run.step()
     assert run.deploy.step is Step.WATCH
     assert "lb1" in run.messages[-1]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "last", "blamed"),
+    [
+        ([], ["app gives 500"], "app gives 500"),
+        ([["app gives 500"]], None, "app gives 500"),
+        ([["app gives 500"], []], None, "lb1"),
+        ([["app gives 500"]], [], "lb1"),
+    ],
+)
+def test_slow_balancer_is_blamed_only_if_nothing_speaks_against_the_app(earlier, last, blamed):
+    """`earlier` and `last` are the findings of the balancers that respond in time."""
+    run = Run(World(), "2").until(Step.AWAIT)
+    while not run.deploy.switch.new:
+        run.step()
+
+    def poll(deploy, findings, now):
+        problems = ["app: lb1 is silent", *(findings or ())]
+        return advance(
+            deploy, replace(run.facts(), silent={"lb1": "silent"}, problems=problems, findings=findings, now=now)
+        )
+
+    deploy = run.deploy
+    for findings in earlier:
+        deploy = poll(deploy, findings, run.world.now).deploy
+    decision = poll(deploy, last, run.world.now + 60)
+    assert decision.deploy.aftermath.new_failure.startswith(blamed)
+    assert "--skip-balancer lb1" in " ".join(decision.messages)
