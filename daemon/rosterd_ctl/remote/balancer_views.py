@@ -8,6 +8,7 @@ from typing import Final
 
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.balancer_advice import with_user_options
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
 from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
@@ -95,7 +96,7 @@ def _server(balancer: str, view: View, member: Document) -> Server:
     state_tags = ["state", f"state.{member['role']}", *(f"state.{service['name']}" for service, _ in rows)]
     has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
     is_drained = (has_state and member["status"] != "left") or any(row["manual_state"] for _, row in rows)
-    problem = next(_problems(view.status, member, rows), "")
+    problem = with_user_options(next(_problems(view.status, member, rows), ""))
     is_barred = any(barred["server"] == member["name"] for barred in view.status["barred"])
     is_ignored = member["status"] == "alive" and not rows and not is_barred
     return Server(

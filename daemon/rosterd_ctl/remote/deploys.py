@@ -7,12 +7,14 @@ import itertools
 import queue
 import threading
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from docker.errors import APIError
 
 from rosterd_ctl import log
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.remote.balancer_advice import with_user_options
 from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
 from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import BALANCER, Host
@@ -76,7 +78,7 @@ class Deploys:
 
         def is_answered() -> bool:
             try:
-                answers.append(self._request_once(report(), show))
+                answers.append(self._request_once(report(), lambda text: show(with_user_options(text))))
             except (NoAnswer, APIError) as error:
                 log.ignored_error("the balancer may be restarting", error)
                 failures.append(error)
@@ -87,7 +89,7 @@ class Deploys:
             return bool(answers)
 
         if is_answered() or wait_until(is_answered, limit_s=patience_s, poll_s=RETRY_S):
-            return answers[0]
+            return _with_user_options(answers[0])
         raise CtlError(f"the balancer on {name} does not take part: {describe_error(failures[-1])}")
 
     def send(self, message: Renew | Cancel) -> None:
@@ -123,6 +125,15 @@ class Deploys:
 
     def _logged(self, message: Message) -> contextlib.AbstractContextManager[object]:
         return log.message("balancer.message", self._balancer.url, type(message))
+
+
+def _with_user_options(answer: Answer) -> Answer:
+    aftermath = replace(
+        answer.aftermath,
+        new_failure=with_user_options(answer.aftermath.new_failure),
+        old_failure=with_user_options(answer.aftermath.old_failure),
+    )
+    return replace(answer, aftermath=aftermath)
 
 
 class _Connection:
