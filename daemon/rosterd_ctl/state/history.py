@@ -25,7 +25,7 @@ class Outcome(StrEnum):
     KEPT = "kept"
     UNDONE = "undone"
     PARTIAL = "partial"
-    """The last look has found a fault. If the release had passed, it keeps its `project`, and is what should run."""
+    """The verification has found a fault. If the release had passed, it keeps its `project`, and is what should run."""
 
     @property
     def is_open(self) -> bool:
