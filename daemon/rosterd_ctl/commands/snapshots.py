@@ -12,9 +12,12 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import confirm, ignore_interrupts, print_message, print_table
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
+from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import PROJECT, Container
+from rosterd_ctl.remote.snapshots import list_snapshots
 from rosterd_node.lock import snapshots
 from rosterd_node.lock.snapshots import Copy, Label
 from rosterd_node.lock.swap import Swap
@@ -33,14 +36,20 @@ _REASONS: Final = {
 
 
 def show(session: Session) -> None:
-    rows = [("SNAPSHOT", "HOST", "SITE", "AGE", "SIZE", "DATA OF", "TAKEN")]
-    with session.locked() as locks:
-        for lock in locks:
-            now = lock.host.engine.now()
-            for copy in lock.list_snapshots():
-                facts = _age(now - copy.taken_at), snapshots.megabytes(copy.size), _origin(copy.release)
-                rows.append((str(copy.number), lock.host.name, copy.site, *facts, _REASONS[copy.reason]))
-    print_table(rows)
+    """Print the snapshots on all hosts. This takes no lock, so it also works during a release."""
+    project = session.project
+
+    def rows_of(host: Host) -> list[tuple[str, ...]]:
+        now, rows = host.engine.now(), list[tuple[str, ...]]()
+        for copy in list_snapshots(host, project):
+            facts = _age(now - copy.taken_at), snapshots.megabytes(copy.size), _origin(copy.release)
+            rows.append((str(copy.number), host.name, copy.site, *facts, _REASONS[copy.reason]))
+        return rows
+
+    table: list[tuple[str, ...]] = [("SNAPSHOT", "HOST", "SITE", "AGE", "SIZE", "DATA OF", "TAKEN")]
+    for rows in in_parallel(rows_of, sorted(session.hosts, key=lambda host: host.name)):
+        table += rows
+    print_table(table)
 
 
 def restore(session: Session, number: int, *, starts: bool) -> None:

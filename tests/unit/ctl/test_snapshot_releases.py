@@ -7,10 +7,12 @@ from contextlib import closing
 
 import pytest
 
+from rosterd_ctl.commands import snapshots
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_node.lock import copier, warden
 from rosterd_node.lock.snapshots import FOLDER, RESTORING
 from tests.simulation.releases.balancer import Balancer
+from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.docker import Behaviour, Docker
 from tests.simulation.releases.world import PROJECT, UPLOADS, Accident, World
 
@@ -156,3 +158,13 @@ def test_a_guard_starts_nothing_until_the_data_is_whole(world, tmp_path):
     world.scheduler.spawn(boot, world.web1.system)
     world.wait(5)
     assert_old_runs_on(world, "app1")
+
+
+def test_snapshots_are_listed_while_the_project_is_locked(world):
+    world.deploy()
+    docker = world.web1.docker
+    docker.start(docker.add(lock_name(PROJECT), REGISTRAR).id)
+    listing = world.run(snapshots.LIST_NEEDS, snapshots.show)
+    assert listing.exit_code == 0, listing.output
+    rows = [line.split()[:3] for line in listing.output.splitlines()[1:]]
+    assert rows == [[number, "web1", "web"] for number in "123"]
