@@ -25,7 +25,7 @@ def print_message(text: str) -> None:
 
 @contextlib.contextmanager
 def waiting(activity: str) -> Iterator[None]:
-    """Say what is going on, if that takes long."""
+    """Print what is going on, if the block takes long."""
     ended, began_at = threading.Event(), time.monotonic()
 
     def report() -> None:
@@ -77,6 +77,18 @@ def interrupt_on_signals() -> None:
 def ignore_interrupts() -> None:
     for number in _INTERRUPTS:
         signal.signal(number, signal.SIG_IGN)
+
+
+@contextlib.contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Ignore Ctrl-C for the time of the block."""
+    handlers = {number: signal.getsignal(number) for number in _INTERRUPTS}
+    ignore_interrupts()
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
 
 def on_interrupt(action: Callable[[], None]) -> None:

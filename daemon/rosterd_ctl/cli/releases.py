@@ -13,6 +13,7 @@ from rosterd_ctl.cli.options import Command, yes_option
 from rosterd_ctl.commands import deploy as deploy_command
 from rosterd_ctl.commands import history as history_command
 from rosterd_ctl.commands import restart as restart_command
+from rosterd_ctl.commands import restore_snapshot as restore_command
 from rosterd_ctl.commands import rollback as rollback_command
 from rosterd_ctl.commands import snapshots as snapshots_command
 from rosterd_ctl.commands.session import Options
@@ -130,21 +131,22 @@ def history(*, as_json: bool) -> None:
         history_command.show_history(session, as_json=as_json)
 
 
-@command(snapshots_command.LIST_NEEDS)
+@command(snapshots_command.NEEDS)
 def snapshots() -> None:
     """List the copies of the sites' data that x-rosterd.snapshot has made."""
     with current_session() as session:
         snapshots_command.show(session)
 
 
-@command(snapshots_command.RESTORE_NEEDS, "restore-snapshot")
+@command(restore_command.NEEDS, "restore-snapshot")
 @click.argument("number", metavar="SNAPSHOT", type=click.IntRange(1))
 @yes_option
 @click.option("--no-start", is_flag=True, help="Leave the site stopped, for a rollback")
 def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
     """Give a site the data of a snapshot, which takes later writes back.
 
-    It names the snapshot's age, and asks. The replaced data becomes a snapshot too.
+    It names the snapshot's age, and asks. The replaced data becomes a snapshot too. The exit code is 1 if the site
+    does not serve afterwards.
     """
     with current_session(Options(yes)) as session:
-        snapshots_command.restore(session, number, starts=not no_start)
+        restore_command.restore(session, number, starts=not no_start)

@@ -31,6 +31,8 @@ class Search(Enum):
     """Which further hosts a survey looks for. The records on the named hosts lead to them."""
 
     NONE = auto()
+    BALANCER = auto()
+    """Those with a balancer, if no named host has one."""
     PLACED = auto()
     """Those on which the last release has placed the project."""
     PLACED_AND_RETURNED = auto()

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from rosterd_ctl.apply.converge import GRACE_S, POLL_S
+from rosterd_ctl.apply.converge import GRACE_S
 from rosterd_ctl.apply.desired import running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import RunningMigration, running_migrations
 from rosterd_ctl.apply.report import report_release
@@ -29,7 +29,6 @@ from rosterd_ctl.state.history import Release
 from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
-from rosterd_ctl.waiting import wait_until
 
 
 def release_version(
@@ -179,17 +178,9 @@ class Releaser(Change):
 
     def _lasting_faults(self) -> list[Fault]:
         """Return the faults that outlast a short wait, and warn of those that are excused."""
-        session = self._session
-        faults = self._faults_in(session.observe())
-
-        def has_recovered() -> bool:
-            nonlocal faults
-            session.found.read()
-            faults = self._faults_in(session.observe())
-            return not any(map(self._fails_empty_plan, faults))
-
-        if any(map(self._fails_empty_plan, faults)):
-            wait_until(has_recovered, limit_s=GRACE_S, poll_s=POLL_S)
+        faults = self._session.lasting_faults(
+            self._faults_in, lambda fault: GRACE_S if self._fails_empty_plan(fault) else 0
+        )
         for fault in faults:
             if not self._fails_empty_plan(fault):
                 print_message(f"warning: {fault}")

@@ -17,11 +17,12 @@ from typing import Final
 import click
 
 from rosterd_ctl.apply.context import ApplyContext
+from rosterd_ctl.apply.converge import POLL_S
 from rosterd_ctl.apply.desired import assumed_attempt
 from rosterd_ctl.apply.recovery import recover
 from rosterd_ctl.apply.report import report_recovery
 from rosterd_ctl.apply.result import Result
-from rosterd_ctl.apply.verify import Observation
+from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connect, ProjectHosts
 from rosterd_ctl.commands.needs import Connects, Needs, Recovery, Search
@@ -39,6 +40,7 @@ from rosterd_ctl.state.ledger import Ledger
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey, retired_on
 from rosterd_ctl.transfer.artifacts import Artifacts
+from rosterd_ctl.waiting import wait_until
 from rosterd_node.deploy_protocol import Judging
 
 FRESH_S: Final = 10.0
@@ -183,8 +185,26 @@ class Session:
         """Return the last survey, together with what the balancers serve."""
         return Observation(self.seen.states, self.found.served())
 
+    def lasting_faults(
+        self, faults_in: Callable[[Observation], list[Fault]], patience_s: Callable[[Fault], float]
+    ) -> list[Fault]:
+        """Observe the project, from the last survey on, until each fault has passed or has had its time."""
+        began_at, is_first, faults = time.monotonic(), True, list[Fault]()
+
+        def is_settled() -> bool:
+            nonlocal is_first, faults
+            if not is_first:
+                self.found.read_with_balancers()
+            is_first, faults = False, faults_in(self.observe())
+            return all(time.monotonic() >= began_at + patience_s(fault) for fault in faults)
+
+        wait_until(is_settled, limit_s=None, poll_s=POLL_S)
+        return faults
+
     def _add_further_hosts(self) -> None:
         match self._needs.search:
+            case Search.BALANCER:
+                self.found.add_balancer()
             case Search.PLACED:
                 for name, url in self.found.add_placed().items():
                     print_message(f"warning: {self.project} also runs on {name}, which does not respond at {url}")
@@ -246,7 +266,7 @@ class Session:
         """Take the locks while the change prepares itself, which saves a deploy their time."""
 
         def lock() -> list[Lock]:
-            locks = held.enter_context(self.locked())
+            locks = held.enter_context(self._locked())
             planned_for = self.seen
             self.found.read()
             if self.seen.history != planned_for.history or not change.is_still_valid(planned_for, locks):
@@ -263,7 +283,7 @@ class Session:
             yield locking.result()
 
     @contextlib.contextmanager
-    def locked(self) -> Iterator[list[Lock]]:
+    def _locked(self) -> Iterator[list[Lock]]:
         """Hold the project's lock on each host. All runs begin with the same host, so one of two gets every lock."""
 
         def lock(host: Host) -> Lock:
@@ -276,7 +296,7 @@ class Session:
     # --- an unfinished release -------------------------------------------------------------------------------------
 
     def _recover_before_plan(self) -> None:
-        with self.locked() as locks:
+        with self._locked() as locks:
             self.found.read()
             if self.seen.history.unfinished is None:  # its run was alive, and has just ended
                 return

@@ -4,10 +4,11 @@ import json
 import socket
 import subprocess
 from contextlib import closing
+from functools import partial
 
 import pytest
 
-from rosterd_ctl.commands import snapshots
+from rosterd_ctl.commands import restore_snapshot, snapshots
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_node.lock import copier, warden
 from rosterd_node.lock.snapshots import FOLDER, RESTORING
@@ -164,7 +165,51 @@ def test_snapshots_are_listed_while_the_project_is_locked(world):
     world.deploy()
     docker = world.web1.docker
     docker.start(docker.add(lock_name(PROJECT), REGISTRAR).id)
-    listing = world.run(snapshots.LIST_NEEDS, snapshots.show)
+    listing = world.run(snapshots.NEEDS, snapshots.show)
     assert listing.exit_code == 0, listing.output
     rows = [line.split()[:3] for line in listing.output.splitlines()[1:]]
     assert rows == [[number, "web1", "web"] for number in "123"]
+
+
+def restore(world, number, *, starts=True, **options):
+    return world.run(restore_snapshot.NEEDS, partial(restore_snapshot.restore, number=number, starts=starts), **options)
+
+
+@pytest.fixture
+def upgraded(world):
+    """Release 2 serves, and snapshot 2 has the data of release 1."""
+    world.build()
+    assert world.deploy().exit_code == 0
+    return world
+
+
+def test_restore_ends_once_the_site_serves(upgraded):
+    done = restore(upgraded, 2)
+    assert (done.exit_code, upgraded.served()) == (0, {"app3"}), done.output
+    assert done.last_line.startswith("done: ")
+
+
+@pytest.mark.parametrize("behaviour", [Behaviour.FAILS_CHECKS, Behaviour.CRASHES])
+def test_restore_fails_if_the_site_cannot_serve_and_names_the_way_back(upgraded, behaviour):
+    (site,) = upgraded.web1.docker.running("web")
+    done = restore(
+        upgraded, 2, accidents=[Accident(lambda: not site.is_running, partial(setattr, site, "behaviour", behaviour))]
+    )
+    assert (done.exit_code, upgraded.served()) == (1, set()), done.output
+    assert "done" not in done.output
+    assert "restore-snapshot 3" in done.last_line
+
+
+def test_restore_without_a_start_starts_no_writer(upgraded):
+    done = restore(upgraded, 2, starts=False)
+    assert (done.exit_code, upgraded.running("web"), upgraded.running("reader")) == (0, [], ["db1"]), done.output
+    assert {path.name for path in upgraded.web1.docker.path_of("shop_uploads").iterdir()} == {"app1"}
+    assert (restore(upgraded, 2).exit_code, upgraded.running("web")) == (0, []), "it stays stopped for the rollback"
+
+
+def test_restore_is_refused_if_it_would_stop_more_than_was_agreed(upgraded):
+    docker = upgraded.web1.docker
+    (site,) = docker.running("web")
+    job = partial(docker.add, "job", site.image["Id"], mounts=site.mounts, status="running")
+    assert restore(upgraded, 2, accidents=[Accident("this stops", job)]).exit_code == 2
+    assert docker.path_of("shop_uploads/app3").exists()
