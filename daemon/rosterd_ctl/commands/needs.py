@@ -62,4 +62,7 @@ class Needs:
     on_replaces_all_hosts: bool = False
     """Otherwise --on replaces only `x-rosterd.hosts`, and the balancers and the hosts of single services stay."""
     accepts_empty_name: bool = False
-    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's clean-up must never reach."""
+    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's job must never reach.
+
+    Only commands that have always accepted it, and that overwrite no data, go on after a warning.
+    """

@@ -13,7 +13,7 @@ from rosterd_ctl.apply.converge import GRACE_S
 from rosterd_ctl.apply.desired import DesiredService, unchanged_state
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.snapshots import format_age, format_origin
 from rosterd_ctl.console import print_message, uninterrupted
@@ -37,9 +37,9 @@ NEEDS: Final = Needs(
     reads=Reads.TARGETS,
     connects=Connects.ALL,
     search=Search.BALANCER,
-    # It does not recover: that would start containers, on the very data that is to be replaced.
+    # A recovery would start containers, on the very data that is to be replaced.
+    recovery=Recovery.NEVER,
     on_replaces_all_hosts=True,
-    accepts_empty_name=True,
 )
 
 

@@ -208,7 +208,7 @@ def test_a_service_of_the_settings_is_named_if_it_loses_all_servers():
     assert list(Presence("shop", ["web1"]).configured_sites_in(View({"services": services}, members))) == ["own"]
 
 
-@pytest.mark.parametrize("command", ["down --yes", "restart", "exec db sh", "run web sh"])
+@pytest.mark.parametrize("command", ["down --yes", "restart", "exec db sh", "run web sh", "restore-snapshot 2 --yes"])
 def test_unset_name_of_a_preview_does_not_mean_production(tmp_path, command):
     with pytest.raises(Refused, match="-p is empty"):
         app(["-p", "", f"--on=unix://{tmp_path}/none", *command.split()], standalone_mode=False)
