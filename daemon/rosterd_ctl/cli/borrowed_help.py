@@ -15,7 +15,7 @@ from rosterd_ctl.cluster.settings import LOCAL
 
 _USAGE_LINE: Final = re.compile(r"^  (\S.*?)  +(\S.*)$", re.MULTILINE)
 _NOTES: Final = {
-    "status": "The verdict and the exit code also cover the project's workers and databases, unless --on is given.",
+    "status": "The verdict also covers the project's workers and databases, unless --on is given without -p.",
     "check": "These are the files that the balancer has. `rosterctl setup --dry-run` checks those on this machine.",
     "record": "FILE is in the balancer's container. For a file on this machine, give `--save FILE` in its place.",
     "replay": "FILE is on this machine, unless the balancer's container has a file of that name.",

@@ -113,6 +113,8 @@ class World:
         }
         self.images, self.versions, self._builds = {}, {}, {}
         self.command = Command()
+        self.environ = {}
+        """For the programs that a command runs against a host."""
         self.build("db")
         self.build()
 
@@ -251,5 +253,5 @@ class World:
     def _connect(self, machine, on_call):
         if not machine.is_reachable:
             raise Refused(f"Docker does not respond at {machine.name}")
-        engine, settings = FakeEngine(Link(machine, on_call), {}), "/etc/rosterd" if machine.balancer else ""
+        engine, settings = FakeEngine(Link(machine, on_call), self.environ), "/etc/rosterd" if machine.balancer else ""
         return Host(machine.name, engine, machine.name, f"192.0.2.{machine.name[-1]}", settings, REGISTRAR)

@@ -17,7 +17,7 @@ from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, printable
-from rosterd_ctl.errors import CtlError
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_background
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.running import HostState, lock_name
@@ -80,10 +80,16 @@ def _read_status(
     session: Session, arguments: Sequence[str], *, in_colour: bool = False
 ) -> tuple[subprocess.CompletedProcess[str], Findings]:
     """Return the balancer's status, and what the hosts show of the project at the same time."""
+    is_surveyed = _is_given_by_options(session) and not any(host.settings for host in session.hosts)
+    if is_surveyed:  # only the project's records lead to a balancer
+        _survey(session)
+        session.found.add_balancer()
     balancer = session.balancer
-    found = Findings(_project_in_question(session), [url or "this machine" for url in session.found.unreached])
+    found = Findings(_project_in_question(session), _unreachable(session))
     with in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
         try:
+            if found.project and not is_surveyed:
+                _survey(session)
             if found.project:
                 found = _with_project(found, session)
         except FAILURES as error:  # the balancer's status is of use without the survey
@@ -95,13 +101,36 @@ def _read_status(
     return done, found
 
 
+def _is_given_by_options(session: Session) -> bool:
+    """Return whether -p and --on stand in for the project's Compose file."""
+    selection = session.chosen.selection
+    return bool(selection.name and selection.hosts)
+
+
 def _project_in_question(session: Session) -> str:
-    """Return the project that the verdict covers. With --on, the status is about that balancer alone."""
-    return "" if session.chosen.selection.hosts else session.chosen.targets.name
+    """Return the project that the verdict covers. With --on and no -p, the status is about that balancer alone."""
+    selection = session.chosen.selection
+    return selection.name if selection.hosts else session.chosen.targets.name
+
+
+def _survey(session: Session) -> None:
+    """Read the project on its hosts. Raises Refused if there is no such project."""
+    seen, chosen = session.survey(), session.chosen
+    if _is_given_by_options(session):
+        session.found.add_placed()  # in place of the hosts of the Compose file
+    is_known = seen.history.releases or seen.containers or _is_locked(session.project, seen.states)
+    if is_known or not chosen.selection.name:
+        return
+    unknown = f"there is no project {session.project} on {', '.join(host.name for host in session.hosts)}"
+    if chosen.selection.hosts or not chosen.checkout.has_project:
+        raise Refused(f"{unknown}: check the name after -p, and the host")
+    print_message(f"warning: {unknown}")  # in its own folder, a project may be waiting for its first deploy
 
 
 def _with_project(found: Findings, session: Session) -> Findings:
-    seen = session.survey()
+    """Return the findings with what the last survey shows."""
+    seen = session.seen
+    found = replace(found, unreachable=_unreachable(session))
     if _is_locked(session.project, seen.states):
         return replace(found, is_being_released=True)
     problems = list(drift(seen.states, seen.history))
@@ -110,6 +139,10 @@ def _with_project(found: Findings, session: Session) -> Findings:
         for host, container in retired_on(hosts, session.project, seen.ledger):
             problems.append(describe_retired(container, host.name))
     return replace(found, problems=problems, is_down_where_seen=is_down(seen.states, seen.history))
+
+
+def _unreachable(session: Session) -> list[str]:
+    return [url or "this machine" for url in session.found.unreached]
 
 
 def _is_locked(project: str, states: Sequence[HostState]) -> bool:

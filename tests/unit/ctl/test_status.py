@@ -1,0 +1,53 @@
+"""The verdict of `status --check` on simulated hosts, whose balancer always says that all is well."""
+
+import os
+from contextlib import closing, nullcontext
+
+import pytest
+
+from rosterd_ctl.commands.passthrough import status
+from rosterd_ctl.project.checkout import Selection
+from tests.simulation.releases.world import World
+
+
+@pytest.fixture
+def world(tmp_path):
+    (tmp_path / "docker").write_text("#!/bin/sh\necho OK: in sync\n")
+    (tmp_path / "docker").chmod(0o755)
+    with closing(World(tmp_path)) as world:
+        world.environ["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
+        assert world.deploy().exit_code == 0
+        yield world
+
+
+def check(world, name="", *hosts):
+    def show(session):
+        return status.show(lambda: nullcontext(session), ["--check"])
+
+    done = world.run(status.NEEDS, show, selection=Selection(name=name, hosts=hosts))
+    return done.exit_code, done.last_line
+
+
+def test_name_and_any_host_give_the_verdict_of_the_projects_folder(world):
+    def agreed_exit_code():
+        assert check(world, "shop", "web1") == check(world, "shop", "web2") == check(world)
+        return check(world)[0]
+
+    assert agreed_exit_code() == 0
+    (worker,) = world.web2.docker.running("worker")
+    worker.end(1)
+    assert agreed_exit_code() == 1
+    assert check(world, "", "web1")[0] == 0, "without -p, --on asks about that balancer alone"
+    world.web2.cut_off()
+    assert check(world, "shop", "web1") == check(world)
+
+
+@pytest.mark.parametrize("host", ["web1", "web2"])
+def test_unknown_project_is_an_error(world, host):
+    exit_code, line = check(world, "shpo", host)
+    assert (exit_code, line.startswith("CRITICAL: there is no project shpo")) == (2, True)
+
+
+def test_project_in_its_own_folder_may_await_its_first_deploy(world):
+    assert check(world, "preview")[0] == 0
+    assert "warning: there is no project preview" in world.command.output
