@@ -192,9 +192,8 @@ def test_restore_ends_once_the_site_serves(upgraded):
 @pytest.mark.parametrize("behaviour", [Behaviour.FAILS_CHECKS, Behaviour.CRASHES])
 def test_restore_fails_if_the_site_cannot_serve_and_names_the_way_back(upgraded, behaviour):
     (site,) = upgraded.web1.docker.running("web")
-    done = restore(
-        upgraded, 2, accidents=[Accident(lambda: not site.is_running, partial(setattr, site, "behaviour", behaviour))]
-    )
+    site.image["Behaviours"][site.command] = behaviour  # from its next start on
+    done = restore(upgraded, 2)
     assert (done.exit_code, upgraded.served()) == (1, set()), done.output
     assert "done" not in done.output
     assert "restore-snapshot 3" in done.last_line
@@ -212,4 +211,4 @@ def test_restore_is_refused_if_it_would_stop_more_than_was_agreed(upgraded):
     (site,) = docker.running("web")
     job = partial(docker.add, "job", site.image["Id"], mounts=site.mounts, status="running")
     assert restore(upgraded, 2, accidents=[Accident("this stops", job)]).exit_code == 2
-    assert docker.path_of("shop_uploads/app3").exists()
+    assert (docker.path_of("shop_uploads") / "app3").exists()

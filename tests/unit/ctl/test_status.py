@@ -16,6 +16,7 @@ def world(tmp_path):
     (tmp_path / "docker").chmod(0o755)
     with closing(World(tmp_path)) as world:
         world.environ["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
+        world.services["worker"]["x-rosterd"] = {"hosts": ["web2"]}
         assert world.deploy().exit_code == 0
         yield world
 
