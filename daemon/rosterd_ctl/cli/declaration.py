@@ -40,6 +40,6 @@ def current_session(options: Options | None = None, *, needs: Needs | None = Non
     if not isinstance(running, DeclaredCommand):
         raise TypeError(f"the command {running.name} declares no needs")
     needs = needs or running.needs
-    chosen = choose_project(needs, chosen_project(), has_empty_name=has_empty_name())
+    chosen = choose_project(str(running.name), needs, chosen_project(), has_empty_name=has_empty_name())
     with open_session(needs, chosen, options or Options()) as session:
         yield session

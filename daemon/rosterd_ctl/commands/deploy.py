@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.errors import Refused
@@ -19,6 +19,8 @@ from rosterd_ctl.state.history import History
 from rosterd_ctl.transfer.resolve import resolve_project
 
 NEEDS: Final = Needs(
+    acts_on="the services of {project} in this checkout",
+    follows=tuple(Option),
     reads=Reads.WHOLE_FILE,
     connects=Connects.ALL,
     search=Search.PLACED_AND_RETURNED,

@@ -9,7 +9,7 @@ from typing import Final
 
 from docker.errors import APIError
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import ignore_interrupts, print_message
 from rosterd_ctl.errors import Refused
@@ -18,7 +18,13 @@ from rosterd_ctl.planning import one_off
 from rosterd_ctl.project import compose
 from rosterd_ctl.remote.engine import Engine, ignore_failure
 
-NEEDS: Final = Needs(reads=Reads.TARGETS_IF_POSSIBLE, connects=Connects.ANY, search=Search.PLACED)
+NEEDS: Final = Needs(
+    acts_on="a released service of {project}",
+    follows=(Option.NAME, Option.ON),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    search=Search.PLACED,
+)
 
 
 @dataclass(frozen=True, slots=True)

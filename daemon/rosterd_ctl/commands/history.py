@@ -8,7 +8,7 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.project.model import Kind
@@ -16,7 +16,13 @@ from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.transfer.artifacts import tagged_on
 
-NEEDS: Final = Needs(reads=Reads.TARGETS, connects=Connects.ANY, accepts_empty_name=True)
+NEEDS: Final = Needs(
+    acts_on="all releases of {project}",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    accepts_empty_name=True,
+)
 
 
 def show_history(session: Session, *, as_json: bool) -> None:

@@ -2,8 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
-from enum import Enum, auto
+from enum import Enum, StrEnum, auto
+
+
+class Option(StrEnum):
+    """A common option that a command may not follow. -f and --verbose mean the same for every command."""
+
+    NAME = "-p"
+    ON = "--on"
+    ENV_FILE = "--env-file"
+    """Every command reads it to find the project and its hosts. That is not enough for one that starts a process."""
+    PROFILE = "--profile"
 
 
 class Reads(Enum):
@@ -55,6 +66,10 @@ class Recovery(Enum):
 class Needs:
     """The declaration of one command."""
 
+    acts_on: str
+    """Completes the sentence "It acts on ...". `{project}` stands for the project's name."""
+    follows: Collection[Option]
+    """The options that do all that they suggest. For each other one that is given, the user gets a note."""
     reads: Reads
     connects: Connects
     search: Search = Search.NONE

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from rosterd_ctl.commands.needs import Needs, Reads
+from rosterd_ctl.commands.needs import Needs, Option, Reads
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
@@ -26,14 +27,13 @@ class ChosenProject:
     has_empty_name: bool = False
 
 
-def choose_project(needs: Needs, selection: Selection, *, has_empty_name: bool) -> ChosenProject:
-    """Read as much of the checkout as a command needs. Raises Refused."""
+def choose_project(command: str, needs: Needs, selection: Selection, *, has_empty_name: bool) -> ChosenProject:
+    """Read as much of the checkout as a command needs, and print what its options will not do. Raises Refused."""
     if has_empty_name and not needs.accepts_empty_name:
         raise Refused(EMPTY_NAME)
     chosen = replace(_read(needs, selection), has_empty_name=has_empty_name)
-    if has_empty_name:
-        effect = f"so the project is {chosen.targets.name}" if chosen.targets.name else "and has no effect"
-        print_message(f"warning: the name after -p is empty, {effect}")
+    for line in _notes_on_options(command, needs, chosen):
+        print_message(line)
     return chosen
 
 
@@ -46,3 +46,24 @@ def _read(needs: Needs, selection: Selection) -> ChosenProject:
     if needs.reads is Reads.TARGETS_UNLESS_ON and selection.hosts:
         return ChosenProject(selection, checkout, Targets(selection.name, selection.hosts))
     return ChosenProject(selection, checkout, checkout.targets())
+
+
+def _notes_on_options(command: str, needs: Needs, chosen: ChosenProject) -> Iterator[str]:
+    """Yield a line for each given option that does less than it suggests."""
+    selection, name = chosen.selection, chosen.targets.name
+    acts_on = needs.acts_on.format(project=name or "the project")
+    if chosen.has_empty_name:
+        effect = f"so the project is {name}" if name else "and has no effect"
+        yield f"warning: the name after -p is empty, {effect}"
+    for option, value in ((Option.NAME, selection.name), (Option.ON, selection.hosts)):
+        if value and option not in needs.follows:
+            yield f"note: {option} does not limit {command}. It acts on {acts_on}"
+    if selection.profiles and Option.PROFILE not in needs.follows:
+        yield f"note: --profile chooses no services for {command}. It acts on {acts_on}"
+    if selection.env_files and Option.ENV_FILE not in needs.follows:
+        yield (
+            f"warning: --env-file sets no variable for {command}, which uses those of the release on the hosts. "
+            "A deploy changes those; for exec and run, -e sets a variable"
+        )
+    elif selection.env_files and not chosen.checkout.has_project:
+        yield "note: --env-file has no effect, since there is no Compose file here"

@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.planning.one_off import require_known
@@ -19,7 +19,12 @@ from rosterd_ctl.remote.running import ONE_OFF, Container
 from rosterd_ctl.state.history import History
 
 NEEDS: Final = Needs(
-    reads=Reads.TARGETS_IF_POSSIBLE, connects=Connects.ANY, search=Search.PLACED, accepts_empty_name=True
+    acts_on="the containers of {project} on all its hosts",
+    follows=(Option.NAME, Option.ENV_FILE),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    search=Search.PLACED,
+    accepts_empty_name=True,
 )
 _HEADER: Final = ("NAME", "SERVICE", "HOST", "KIND", "RELEASE", "STATE", "RESTARTS")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
@@ -12,6 +12,8 @@ from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.planning.rollback import is_done_by_recovery, rollback_target
 
 NEEDS: Final = Needs(
+    acts_on="all sites and workers of {project}",
+    follows=(Option.NAME, Option.ON),
     reads=Reads.TARGETS,
     connects=Connects.ALL,
     search=Search.PLACED_AND_RETURNED,

@@ -19,7 +19,7 @@ from rosterd_ctl.commands.down import plan, storage
 from rosterd_ctl.commands.down.presence import Presence
 from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceType, data_of, networks_of
 from rosterd_ctl.commands.down.sites import Sites
-from rosterd_ctl.commands.needs import Connects, Needs, Reads, Recovery, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
@@ -36,6 +36,8 @@ from rosterd_ctl.state.survey import Survey
 from rosterd_node.lock.swap import remove
 
 NEEDS: Final = Needs(
+    acts_on="all of {project}, on all its hosts",
+    follows=(Option.NAME, Option.ENV_FILE),
     reads=Reads.TARGETS_IF_POSSIBLE,
     connects=Connects.ANY,
     search=Search.EVERY_TRACE,

@@ -4,15 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls, recordings
 from rosterd_ctl.commands.session import Session
 
+_REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "watch", "forget", "keys")
+"""--on only chooses the balancer that passes these on."""
 
-def needs_of(_name: str) -> Needs:
+
+def needs_of(name: str) -> Needs:
     """Return the declaration of one of these commands. With --on, it asks that balancer and no other."""
-    return Needs(reads=Reads.TARGETS, connects=Connects.ANY, on_replaces_all_hosts=True, accepts_empty_name=True)
+    if name in _REACH_ALL_BALANCERS:
+        acts_on, follows = "the whole cluster, for all projects and on all balancers", [Option.ENV_FILE]
+    else:
+        acts_on, follows = "a whole balancer, with all its projects", [Option.ENV_FILE, Option.ON]
+    return Needs(
+        acts_on=acts_on,
+        follows=follows,
+        reads=Reads.TARGETS,
+        connects=Connects.ANY,
+        on_replaces_all_hosts=True,
+        accepts_empty_name=True,
+    )
 
 
 def run_on_balancer(session: Session, name: str, arguments: Sequence[str], save: Path | None) -> int:

@@ -12,7 +12,7 @@ from typing import Final
 import click
 
 from rosterd_ctl.cluster.settings import localized
-from rosterd_ctl.commands.needs import Connects, Needs, Reads
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
@@ -24,7 +24,14 @@ from rosterd_ctl.remote.running import HostState, lock_name
 from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
 from rosterd_ctl.state.survey import retired_on
 
-NEEDS: Final = Needs(reads=Reads.TARGETS, connects=Connects.ANY, on_replaces_all_hosts=True, accepts_empty_name=True)
+NEEDS: Final = Needs(
+    acts_on="the balancer, and all released services of the project",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    on_replaces_all_hosts=True,
+    accepts_empty_name=True,
+)
 
 OpenSession = Callable[[], contextlib.AbstractContextManager[Session]]
 
