@@ -32,8 +32,9 @@ def show(session: Session) -> None:
     project = session.project
 
     def rows_of(host: Host) -> list[tuple[str, ...]]:
-        now, rows = host.engine.now(), list[tuple[str, ...]]()
-        for copy in list_snapshots(host, project):
+        copies, now = list_snapshots(host, project), host.engine.now()
+        rows: list[tuple[str, ...]] = []
+        for copy in copies:
             facts = format_age(now - copy.taken_at), snapshots.megabytes(copy.size), format_origin(copy.release)
             rows.append((str(copy.number), host.name, copy.site, *facts, _REASONS[copy.reason]))
         return rows
