@@ -16,6 +16,8 @@ from rosterd_ctl.cluster.settings import LOCAL
 _USAGE_LINE: Final = re.compile(r"^  (\S.*?)  +(\S.*)$", re.MULTILINE)
 _NOTES: Final = {
     "status": "The verdict also covers the project's workers and databases, unless --on is given without -p.",
+    "maint": "--service also takes the name of one of the project's sites in the Compose file.",
+    "ready": "--service also takes the name of one of the project's sites in the Compose file.",
     "check": "These are the files that the balancer has. `rosterctl setup --dry-run` checks those on this machine.",
     "record": "FILE is in the balancer's container. For a file on this machine, give `--save FILE` in its place.",
     "replay": "FILE is on this machine, unless the balancer's container has a file of that name.",

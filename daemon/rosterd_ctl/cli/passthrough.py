@@ -14,7 +14,7 @@ from rosterd_ctl.cli import borrowed_help
 from rosterd_ctl.cli.declaration import DeclaredCommand, current_session
 from rosterd_ctl.cli.options import project_options
 from rosterd_ctl.commands.needs import Needs
-from rosterd_ctl.commands.passthrough import balancer, host, status
+from rosterd_ctl.commands.passthrough import balancer, host, maintenance, status
 
 BALANCER_COMMANDS: Final = {
     "status": "Show the sites, their containers, and all problems.",
@@ -56,6 +56,9 @@ def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) 
         return
     if name == "status":
         sys.exit(status.show(current_session, arguments))
+    if call := maintenance.parse_call(name, arguments):
+        with current_session(needs=maintenance.NEEDS) as session:
+            sys.exit(maintenance.switch(session, call))
     with current_session() as session:
         sys.exit(balancer.run_on_balancer(session, name, arguments, save))
 

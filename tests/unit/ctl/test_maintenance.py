@@ -1,0 +1,87 @@
+"""Which site `maint --service` means, on simulated hosts. Their balancer calls the shop's site `shop/web`."""
+
+import os
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from rosterd_ctl.commands.passthrough import maintenance
+from rosterd_ctl.commands.passthrough.maintenance import Call, parse_call
+from rosterd_ctl.project.checkout import Selection
+from rosterd_node.hosts.listing import COMPOSE
+from tests.simulation.releases.world import World
+
+ROSTERD = """#!/bin/sh
+for site in shop/web shop-web blog; do
+  case "$*" in *" --service=$site") echo $site >>"${0%/*}/closed"; exit 0 ;; esac
+done
+exit 10
+"""
+
+
+@pytest.fixture
+def world(tmp_path):
+    (tmp_path / "docker").write_text(ROSTERD)
+    (tmp_path / "docker").chmod(0o755)
+    with closing(World(tmp_path)) as world:
+        world.environ["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
+        assert world.deploy().exit_code == 0
+        yield world
+
+
+@pytest.fixture
+def maint(world, tmp_path):
+    """Return the exit code, and the sites that were closed."""
+
+    def run(service, name="", **chosen):
+        def switch(session):
+            session.chosen = replace(session.chosen, **chosen)
+            return maintenance.switch(session, Call("maint", service, ()))
+
+        (tmp_path / "closed").write_text("")
+        done = world.run(maintenance.NEEDS, switch, selection=Selection(name=name))
+        return done.exit_code, (tmp_path / "closed").read_text().split()
+
+    return run
+
+
+def test_name_in_the_compose_file_means_the_projects_site(world, maint):
+    assert maint("web") == (0, ["shop/web"])
+    for machine in world.reachable:
+        for container in machine.docker.running("web"):
+            container.end(1)
+    assert maint("web") == (0, ["shop-web"]), "also without a container"
+
+
+def test_balancers_own_name_keeps_its_meaning(world, maint):
+    assert maint("blog", "shop") == (0, ["blog"])
+    assert "note: -p does not limit" in world.command.output
+
+
+def test_no_other_site_is_closed(maint):
+    assert maint("web", "preview") == (10, [])
+    assert maint("worker") == (10, [])
+    assert maint("web", has_empty_name=True) == (2, [])
+
+
+def test_site_that_another_project_serves_too_is_refused(world, maint):
+    members = world.balancer.members()
+    next(each for each in members["members"] if COMPOSE in each["tags"])["tags"][COMPOSE] = "production/web"
+    world.balancer.members = lambda: members
+    assert maint("web") == (2, [])
+
+
+@pytest.mark.parametrize(
+    ("words", "call"),
+    [
+        ("maint --json --service web", Call("maint", "web", ["--json"])),
+        ("ready --service=web --reason done", Call("ready", "web", ["--reason", "done"])),
+        ("maint --reason --service web1", None),
+        ("maint --service", None),
+        ("members --service web", None),
+    ],
+)
+def test_service_is_found_among_the_arguments(words, call):
+    command, *arguments = words.split()
+    assert parse_call(command, arguments) == call
