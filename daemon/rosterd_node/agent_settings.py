@@ -11,7 +11,7 @@
 | `SERF_TAGS` | further tags, `key=value,key=value`, as in `zone=a,hosts=a.example.org,b.example.org` | none |
 | `SERF_JOIN` | nodes to join, `host` or `host:port`, with commas | none |
 | `SERF_JOIN_FILE` | a file with the same, one a line, and `#` comments; may be absent; read at every start | none |
-| `SERF_SNAPSHOT_FILE` | where Serf keeps the members that it knows; the next start joins these too | no file |
+| `SERF_SNAPSHOT_FILE` | where Serf keeps its members; with a gossip key, the next start joins these too | no file |
 | `SERF_GOSSIP_PORT` | gossip port | 7946 |
 | `SERF_RPC_ADDRESS` | where the RPC listens, `host:port` | 127.0.0.1:7373 |
 | `SERF_RPC_AUTH_FILE` | a file that holds the RPC key | no key |

@@ -6,7 +6,9 @@ The variables are those of agent_settings.py. Rules:
   still holds for alive, and hide for long one that it holds for failed.
 - The node's own address is left out of the join list: Serf would join itself and never try again.
 - With a snapshot the agent joins again the members that it knew: the others do not look for a node that has left. Serf
-  would do so itself, and take its own last name for another member.
+  would do so itself, and take its own last name for another member. Without a gossip key it joins only its seeds, since
+  a remembered address may be in another cluster by now.
+- Serf tries the seeds only until its first join. After that `rejoin.sh` does, a shell that ends with the agent.
 - Tags live in a file, so that an operator's `serf tags` (say `state=drain`) outlives a crash of the agent. What the
   environment says of `node`, `role` and `port` always wins; its further tags are only where a node begins.
 - A setting that would be misread, or that leaves no room for `state=drain`, is refused at the first start. Later it is
@@ -25,6 +27,7 @@ import secrets
 import shlex
 import shutil
 import socket
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -45,6 +48,7 @@ if TYPE_CHECKING:
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
 EXIT_SETTINGS = 2
+REJOIN = Path(__file__).with_name("rejoin.sh")
 
 _FIXED_BY = {"node": "NODE", "role": "SERF_ROLE", "port": "SERVICE_PORT"}
 
@@ -248,6 +252,24 @@ def wait_for_service(address: str, port: int) -> bool:
     return False
 
 
+def first_contacts(settings: AgentSettings) -> tuple[str, ...]:
+    """Return the nodes to join at the start: the seeds, and with a gossip key the members that the last agent knew."""
+    remembered = remembered_members(settings.snapshot)
+    if settings.keyring or settings.encrypt_key:
+        return (*settings.join, *remembered)
+    if settings.snapshot:
+        sys.stderr.write("serf agent: SERF_SNAPSHOT_FILE has no effect without a gossip key: set one\n")
+    return settings.join
+
+
+def start_rejoining(settings: AgentSettings) -> None:
+    """Start the shell that joins the seeds again after an outage. It resolves their names at each attempt."""
+    seeds = [join_endpoint(*split_endpoint(seed, settings.gossip_port)) for seed in settings.join]
+    if seeds:
+        nowhere = subprocess.DEVNULL  # the agent logs each join itself
+        subprocess.Popen(["/bin/sh", REJOIN, *seeds], stdin=nowhere, stdout=nowhere, stderr=nowhere)  # noqa: S603
+
+
 def main() -> None:
     """Write the configuration, and replace this process by `serf`."""
     serf = shutil.which("serf")
@@ -259,12 +281,12 @@ def main() -> None:
     except AgentSettingsError as error:
         sys.stderr.write("".join(f"serf agent: {problem}\n" for problem in error.problems))
         sys.exit(EXIT_SETTINGS)
-    entries = (*settings.join, *remembered_members(settings.snapshot))
-    join = others(entries, own_addresses(settings.address), settings.gossip_port, resolve_host)
+    join = others(first_contacts(settings), own_addresses(settings.address), settings.gossip_port, resolve_host)
     write_private(settings.run / "serf-tags.json", tags)
     write_private(settings.run / "serf.json", agent_config(settings, secrets.token_hex(3), join))
     if settings.port is not None:
         wait_for_service(settings.address or "127.0.0.1", settings.port)
+    start_rejoining(settings)
     log_relay.start()
     os.execv(serf, [serf, "agent", f"-config-file={settings.run / 'serf.json'}"])  # noqa: S606  replaces this process by the agent
 

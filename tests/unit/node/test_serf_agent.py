@@ -5,6 +5,7 @@ import json
 import os
 import shlex
 import stat
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,6 +15,7 @@ from rosterd_node.agent_settings import AgentSettings, AgentSettingsError, read_
 from rosterd_node.serf_agent import (
     agent_config,
     agent_tags,
+    first_contacts,
     is_own,
     last_members,
     others,
@@ -303,6 +305,13 @@ def test_agent_joins_the_last_known_members_except_itself(tmp_path: Path) -> Non
     assert remembered_members(file) == ["10.0.0.3:7946"]
     assert remembered_members(file) == []
     assert remembered_members(None) == []
+
+
+@pytest.mark.parametrize(("key", "remembered"), [(KEY, ("10.0.0.3:7946",)), (None, ())])
+def test_remembered_members_are_joined_only_with_a_gossip_key(environ, tmp_path, key, remembered):
+    (tmp_path / "snapshot").write_text(SNAPSHOT, encoding="utf-8")
+    settings = read_settings({**environ, "SERF_JOIN": "seed", "SERF_SNAPSHOT_FILE": str(tmp_path / "snapshot")})
+    assert first_contacts(replace(settings, encrypt_key=key)) == ("seed", *remembered)
 
 
 def test_address_of_the_machine_is_its_own() -> None:

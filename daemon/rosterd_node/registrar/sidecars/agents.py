@@ -64,6 +64,7 @@ class Agents:
             "serf-tags.json": json.dumps(tags),
             "keyring": read_keyring(self.key_file),
             "rpc_auth": rpc_auth,
+            "seeds": "\n".join(join),
         }
         name = f"rosterd-agent-{container.name}-{container.mark[-6:]}"
         self.remove(name)  # one that was created and never started
