@@ -58,6 +58,7 @@ nav:
       - Metrics: docs/reference/metrics.md
       - Log events: docs/reference/log-events.md
       - Exit codes: docs/reference/exit-codes.md
+      - Long outages: docs/reference/outages.md
       - Limits: docs/reference/limits.md
   - Other set-ups:
       - The shell scripts: docs/setups/scripts.md

@@ -11,7 +11,7 @@ from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Member, Running, RunningServer, ServerKey
 from rosterd.model.fingerprint import Generation
-from rosterd.model.member import HostProblem
+from rosterd.model.member import HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
@@ -102,6 +102,7 @@ class Report:
     """Where `services` come from, with the errors of their sources."""
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
+    missing_nodes: tuple[MissingNode, ...] = ()
     settings_digest: str = ""
 
     def age_s(self, since: float) -> float:

@@ -61,6 +61,10 @@ class Stage:
 
 def stage_of_unknown(report: Report, name: str) -> Stage:
     """Return the only stage of a name that no member has."""
+    if missing := next((each for each in report.missing_nodes if each.node == name.rpartition("@")[2]), None):
+        state = "answers but does not join" if missing.refuses else "failed without leaving, and is still missing"
+        text = f"{missing.node} at {missing.address} {state}"
+        return _fails("gossip", text, remedy=server_remedies.when_missing(missing))
     known = len(report.table.entries)
     remedy = server_remedies.when_unknown(report.table)
     if sites := [service.name for service in report.services if service.name.endswith(f"-{name}")]:

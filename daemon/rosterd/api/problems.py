@@ -49,7 +49,7 @@ DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "d
 ROLLED_BACK, RULES_DIFFER, UNFINISHED = "rolled back", "rules differ", "unfinished deploy"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 DECLARATION, UNUSED_TAG, REMOVED = "declaration", "unused tag", "removed"
-HOST, REFUSED = "host", "refused"
+HOST, REFUSED, MISSING = "host", "refused", "missing"
 
 OPEN_GOSSIP = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
@@ -76,7 +76,7 @@ def troubles_of(status: Json) -> tuple[Trouble, ...]:
     """Return all problems, the urgent ones first."""
     kinds: dict[str, list[Trouble]] = {}
     of_sites = _of_certificates, _of_services, _of_requests, _of_releases, _of_servers, _of_members
-    for source in _of_balancer, _of_hosts, *of_sites:
+    for source in _of_balancer, _of_hosts, *of_sites, _of_missing_nodes:
         for trouble in source(status):
             kinds.setdefault(trouble.kind, []).append(trouble)
     found: list[Trouble] = []
@@ -113,6 +113,16 @@ def _of_hosts(status: Json) -> Iterator[Trouble]:
             yield Trouble(REFUSED, f"{row['container']}@{row['host']}: {row['reason']}", urgent=True)
         else:
             yield Trouble(HOST, f"{row['host']}: {row['reason']}", urgent=True)
+
+
+def _of_missing_nodes(status: Json) -> Iterator[Trouble]:
+    for row in status.get("missing_nodes", ()):
+        if row["refuses"]:
+            text = f"{row['address']} answers but does not join, so it may have another gossip key"
+        else:
+            text = f"{row['address']} failed at {row['since']} without leaving"
+        forget = f"if it is gone for good, run `{advice.rosterd('forget', row['node'])}`"
+        yield Trouble(MISSING, f"{row['node']} at {text}; {forget}", node=row["node"])
 
 
 def _of_certificates(status: Json) -> Iterator[Trouble]:
@@ -279,7 +289,15 @@ def health_of(status: Json) -> Headline:
         return Headline(f"{counted(len(refused), 'declaration')} refused", Mood.WARN)
     if _lacks_certificate(status):
         return Headline("HTTPS has no valid certificate", Mood.WARN)
-    return _by_servers(services)
+    return _by_members(status)
+
+
+def _by_members(status: Json) -> Headline:
+    by_servers = _by_servers(status["services"])
+    missing = [row["node"] for row in status.get("missing_nodes", ()) if row["warning"]]
+    if missing and by_servers.mood is not Mood.WARN:
+        return Headline(f"{len(missing)} nodes are missing" if missing[1:] else f"{missing[0]} is missing", Mood.WARN)
+    return by_servers
 
 
 def _by_hosts(problems: Sequence[Json]) -> Headline:
@@ -397,6 +415,7 @@ REMEDIES: Mapping[str, Remedy] = {
     QUARANTINED: Remedy("a-member-is-quarantined", _EXPLAIN),
     DECLARATION: Remedy("a-declaration-is-refused", _EXPLAIN),
     HOST: Remedy("a-host-has-a-problem", None),
+    MISSING: Remedy("a-node-is-missing", _EXPLAIN),
     REFUSED: Remedy("a-container-is-refused", None),
     UNUSED_TAG: Remedy("a-declaration-is-refused", _EXPLAIN),
     STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),

@@ -272,6 +272,21 @@ class HostProblem(TypedDict):
     """The cause and the remedy."""
 
 
+class MissingNode(TypedDict):
+    """A machine that failed without leaving, and is neither back nor replaced."""
+
+    node: str
+    """The name of the node or Docker host."""
+    address: str
+    """Its last address."""
+    since: str
+    """When it failed, in UTC."""
+    refuses: bool
+    """Whether its gossip port takes connections while a join fails, as with another gossip key."""
+    warning: bool
+    """Whether it makes the status a warning; see `serf.missing_warning_s`."""
+
+
 class DeclarationError(TypedDict):
     """What some members declare, and do not get."""
 
@@ -921,6 +936,8 @@ class Status(TypedDict):
     """Declarations of members that are refused, wholly or in part; at most 100."""
     host_problems: list[HostProblem]
     """What is wrong on the Docker hosts; at most 100."""
+    missing_nodes: list[MissingNode]
+    """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

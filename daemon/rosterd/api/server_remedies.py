@@ -5,6 +5,7 @@ from __future__ import annotations
 from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status
+from rosterd.model.member import MissingNode
 from rosterd_node import advice
 from rosterd_node.hosts.listing import COMPOSE, HOST, PORTS, RETIRED, TARGET
 from rosterd_node.setups import Setup, in_use
@@ -14,6 +15,7 @@ UNHEALTHY = "Docker calls its container unhealthy"
 UNHEALTHY_REMEDY = f"`{advice.HEALTH_LOG}` should show why its HEALTHCHECK fails; it returns once that passes"
 
 _START_AGENT = "start its Serf agent and join it to the cluster"
+_CHECK_AGENT = "see that its machine and its Serf agent run, and that its gossip port is reachable by TCP and UDP"
 
 
 def when_unknown(table: Table) -> str:
@@ -23,14 +25,25 @@ def when_unknown(table: Table) -> str:
             f"`{advice.MEMBERS}` has the names; if a container is missing there, "
             f"its host's registrar says why in `{advice.REGISTRAR_LOG}`"
         )
-    return f"{_START_AGENT}; for a labelled container, `docker compose logs registrar` says why it has none"
+    return (
+        "check the name; on the node, `rosterd-node status` or `serf members` shows whether its agent runs and whom it "
+        "sees; for a labelled container, `docker compose logs registrar` says why it has none"
+    )
+
+
+def when_missing(node: MissingNode) -> str:
+    """Return the remedy for a machine that failed, and that Serf has forgotten."""
+    forget = f"if it is gone for good, run `{advice.rosterd('forget', node.node)}`"
+    if node.refuses:
+        return f"its agent may have another gossip key: join it again; {forget}"
+    return f"{_CHECK_AGENT}; {forget}"
 
 
 def when_gone(entry: Entry) -> str:
     """Return the remedy for a member that is not alive."""
     member = entry.subject
     if not isinstance(member, Member) or REGISTRAR not in member.tags:
-        return _START_AGENT
+        return _START_AGENT if entry.status in (Status.LEAVING, Status.LEFT) else _CHECK_AGENT
     container, _, host = member.node.partition("@")
     if not member.is_listed:
         return f"see `docker ps --all` and `docker logs {container}`; if it runs, `docker compose logs registrar`"

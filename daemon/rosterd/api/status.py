@@ -42,6 +42,7 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.model.fingerprint import Generation
+from rosterd.model.member import MissingNode
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.actions import lines_of
@@ -487,6 +488,7 @@ def status_frame(
         "quarantined": quarantined_answer(decision),
         "declaration_errors": declaration_errors_answer(report),
         "host_problems": host_problems_answer(report),
+        "missing_nodes": [_missing_node(each) for each in report.missing_nodes],
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),
         "unused_tags": unused_tags_answer(report),
@@ -573,6 +575,16 @@ def _certificate(file: CertificateFile, now: float) -> schema.Certificate:
         "expires_at": None if at is None else _timestamp(at),
         "expires_in_s": None if at is None else round(at - now),
         "error": file.error,
+    }
+
+
+def _missing_node(node: MissingNode) -> schema.MissingNode:
+    return {
+        "node": node.node,
+        "address": str(node.address),
+        "since": _timestamp(node.since),
+        "refuses": node.refuses,
+        "warning": node.is_warning,
     }
 
 

@@ -813,7 +813,7 @@ def forget(*, service: str, settings: Path | None, reason: str) -> int:
     """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
 
     SERVICE is its name or one of its host names. Exit code 1 if it still has members, no balancer has it, or one
-    does not respond.
+    does not respond. With the name of a missing node instead, the balancers stop looking for that node.
     """
     from rosterd.cli import forget
 

@@ -1,4 +1,4 @@
-"""`rosterd forget`: every balancer gives up the routes of a declared service that has no members."""
+"""`rosterd forget`: every balancer gives up the routes of a declared service without members, or a missing node."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OTHERS_WITHIN_S = 15.0
 _WORDS = {
     FORGOTTEN: "has forgotten it",
     IN_USE: "keeps it, because it has members: stop them first",
-    UNKNOWN: "has no declared service of this name or host",
+    UNKNOWN: "has no declared service of this name or host, and misses no such node",
 }
 _SILENT = "does not respond, and may keep it: repeat this when its rosterd runs again"
 

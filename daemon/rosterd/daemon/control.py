@@ -68,6 +68,7 @@ class Control:
             own_address=decider.own_address,
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
+            missing_nodes=agent.missing_nodes,
             limits=settings.policy,
             agent_since=agent.reachability.since,
             agent_error=agent.reachability.error,

@@ -33,7 +33,7 @@ from rosterd.errors import ProxyError, SettingsError
 from rosterd.haproxy_check import check_server_lines
 from rosterd.members.table import balancers_of
 from rosterd.model import Address, Balancers, Snapshot
-from rosterd.model.member import BalancerState
+from rosterd.model.member import BalancerState, MissingNode
 from rosterd.model.seed import parse_seed
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
@@ -61,8 +61,9 @@ from rosterd.serf import (
 )
 from rosterd.serf.balancer_query import QUERY, states_in
 from rosterd.serf.host_lists import HostLists
+from rosterd.serf.missing_search import MissingSearch
 from rosterd.serf.responder import Answer, BalancerResponder
-from rosterd.serf.rpc import ask_balancers, round_trips
+from rosterd.serf.rpc import ask_balancers, join, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfListener, SerfTiming, Subscription
 from rosterd.settings import ProxySettings, SerfSettings, Settings, earlier_stops
@@ -200,7 +201,6 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)
 
     return {
-        forget_query.QUERY: partial(_forget, reconciler),
         host_query.QUERY: partial(_services_of_host, reconciler),
         balancer_query.QUERY: state,
         rules_query.QUERY: partial(_rules, control),
@@ -220,8 +220,11 @@ async def _services_of_host(reconciler: Reconciler, payload: bytes) -> bytes:
     return host_query.response_of({each.name: (*each.hosts, *each.redirect_from) for each in services}, payload)
 
 
-async def _forget(reconciler: Reconciler, payload: bytes) -> bytes:
-    response = reconciler.catalog.forget(payload.decode("ascii", "replace"))
+async def _forget(reconciler: Reconciler, missing: MissingSearch, payload: bytes) -> bytes:
+    name = payload.decode("ascii", "replace")
+    response: str = reconciler.catalog.forget(name)
+    if response == forget_query.UNKNOWN and missing.give_up(name):
+        response = forget_query.FORGOTTEN
     reconciler.wake("operator")
     return response.encode()
 
@@ -277,6 +280,21 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         latest=latest_snapshot,
         rng=random.SystemRandom(),
     ).run
+
+    def show_missing(nodes: tuple[MissingNode, ...]) -> None:
+        reconciler.agent.missing_nodes = nodes
+        reconciler.wake("agent")
+
+    missing = MissingSearch(
+        join=partial(join, serf.host_port, auth_key),
+        interval_s=serf.seed_interval_s,
+        warning_s=serf.missing_warning_s,
+        state_dir=settings.proxy.state_dir,
+        latest=latest_snapshot,
+        show=show_missing,
+    )
+    if settings.policy.stable_addresses:  # otherwise members are containers, whose addresses are soon reused
+        yield missing.run
     maintenance = Maintenance(settings, reconciler)
     yield maintenance.run
     responder = partial(
@@ -287,7 +305,8 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         retry_s=serf.backoff_first_s,
     )
     answers = balancer_answers(control, impatient_master(settings.proxy))
-    yield responder(answers={**answers, maintenance_query.QUERY: maintenance.answer}).run
+    forget = partial(_forget, reconciler, missing)
+    yield responder(answers={**answers, maintenance_query.QUERY: maintenance.answer, forget_query.QUERY: forget}).run
     # A watch asks many times a second. On a busy machine, the wait of its own deploy would starve behind it.
     trials = TrialRequests(
         control.steering.deploys, control.report, lambda: reconciler.rollout.last_good_or_candidate.services

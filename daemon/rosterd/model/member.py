@@ -42,6 +42,19 @@ class HostProblem(NamedTuple):
     container: str = ""
 
 
+class MissingNode(NamedTuple):
+    """A machine that failed without leaving, at the Unix time `since`, and is neither back nor replaced.
+
+    It `refuses` if its gossip port takes connections, but a join fails.
+    """
+
+    node: str
+    address: Address
+    since: float
+    refuses: bool
+    is_warning: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """The agent's whole member table at one moment, with the agent's own health.

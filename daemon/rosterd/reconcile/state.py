@@ -25,6 +25,7 @@ from rosterd.model import (
 )
 from rosterd.model.fingerprint import Generation, of_running
 from rosterd.model.layered import between_common_ends, changed_keys, plain, with_changes
+from rosterd.model.member import MissingNode
 from rosterd.model.members_only import MembersOnly
 from rosterd.policy import answer_of
 from rosterd.proxy.runtime_api.master import Processes
@@ -68,6 +69,8 @@ class AgentState:
         self.machine: frozenset[Address] = frozenset()
         self.joins = False
         """Whether the agent was seen to join other members, so that its table may lack them for a while."""
+        self.missing_nodes: tuple[MissingNode, ...] = ()
+        """What the status shows of the machines that failed without leaving. `MissingSearch` decides it."""
 
     @property
     def health_score(self) -> int:

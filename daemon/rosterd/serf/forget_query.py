@@ -1,6 +1,6 @@
-"""The Serf query by which `rosterd forget` reaches every balancer. Its payload is the name of a declared service.
+"""The Serf query by which `rosterd forget` reaches every balancer. Its payload names a declared service or a node.
 
-Any member can send it, so it only removes a service that has no members.
+Any member can send it, so it only removes a service that has no members, or a node that is missing.
 """
 
 from __future__ import annotations

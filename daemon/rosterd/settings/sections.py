@@ -56,7 +56,14 @@ class SerfSettings(Section):
         description="Nodes to join whenever the member table lacks them, each host or host:port; resolved at each "
         "attempt",
     )
-    seed_interval_s: PositiveSeconds = Field(5.0, description="Interval between two searches for missing seeds")
+    seed_interval_s: PositiveSeconds = Field(
+        5.0, description="Interval between two searches for missing seeds and nodes"
+    )
+    missing_warning_s: Seconds = Field(
+        0.0,
+        description="How long the status is a warning for a node that failed without leaving, and was not replaced. "
+        "After that, the status only names the node",
+    )
     anti_entropy_interval_s: PositiveSeconds = Field(
         10.0,
         description="Interval at which the agent compares its whole member table with another member's, to find what "

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from ipaddress import ip_address
 
 import pytest
 
 from rosterd.api.explain import explanation
 from rosterd.errors import SettingsError
 from rosterd.model import AdminState, Running, RunningServer
+from rosterd.model.member import MissingNode
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput, decide
 from rosterd.report import Report
@@ -28,7 +30,15 @@ FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
 
 REASONS = {
-    "unknown": (report(record("other")), "none of the 1 known members has this name: start its Serf agent "),
+    "unknown": (report(record("other")), "none of the 1 known members has this name: check the name; "),
+    "failed": (
+        report(record("web-1", status="failed")),
+        "failed for 100 s: see that its machine and its Serf agent run",
+    ),
+    "reaped": (
+        replace(report(record("other")), missing_nodes=(MissingNode("web-1", ip_address("10.0.0.2"), 0, False, True),)),
+        "web-1 at 10.0.0.2 failed without leaving, and is still missing: see that its machine and its Serf agent run",
+    ),
     "left": (report(record("web-1", status="left")), "left for 100 s: start its Serf agent and "),
     "tags": (report(record("web-1", port="x")), "tag port 'x' is not a number from 1 to 65535: correct it on the node"),
     "tags, by the tag node": (

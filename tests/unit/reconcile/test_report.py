@@ -60,6 +60,7 @@ class TestStatus:
             "acme": None,
             "declaration_errors": [],
             "host_problems": [],
+            "missing_nodes": [],
             "deploys": [],
             "ready": True,
             "healthy": False,
