@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.absences.histories import SETUPS, run_history, setup_of
 from tests.simulation.manner import LEASTCONN, SHARING
 from tests.simulation.run import Size, broken_law, first_broken
 from tests.simulation.script import KINDS, Incident, script_of
@@ -43,3 +44,8 @@ def test_scripts_have_all_kinds_of_incidents_and_depend_only_on_the_seed() -> No
     scripts = [script_of(seed, length=100, members=6, balancers=2) for seed in (1, 1, 2)]
     assert scripts[0] == scripts[1] != scripts[2]
     assert {incident.what for script in scripts for incident in script} == set(KINDS)
+
+
+@pytest.mark.parametrize("seed", range(len(SETUPS)), ids=lambda seed: setup_of(seed).name)
+async def test_living_members_serve_a_minute_after_long_absences(tmp_path, seed):
+    assert await run_history(tmp_path, seed) > 0

@@ -155,6 +155,10 @@ class SimulatedHAProxy(HAProxyFake):
         found = self._servers_by_name.values()
         return {each.name: int(each.weight) for each in found if (each.admin, each.health) == (_READY, _UP)}
 
+    def addresses(self) -> dict[str, str]:
+        """Return the address of each server."""
+        return {each.name: each.address for each in self._servers_by_name.values()}
+
     @property
     def unchecked(self) -> set[str]:
         """The servers whose health checks are disabled."""

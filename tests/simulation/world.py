@@ -252,7 +252,7 @@ class World:
             await balancer.pass_time(seconds)
 
 
-class _AtOnce(ThreadPoolExecutor):
+class AtOnce(ThreadPoolExecutor):
     """Runs the work of threads in the loop. That is faster, and a seed always has the same result."""
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
@@ -271,10 +271,11 @@ def _metrics() -> Metrics:
 @asynccontextmanager
 async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterator[World]:
     """Create a world without members."""
-    asyncio.get_running_loop().set_default_executor(_AtOnce())
+    asyncio.get_running_loop().set_default_executor(AtOnce())
     cluster = Cluster(declares=manner.is_declared)
     found = [
-        _balancer(directory / f"lb{number}", ZONES[number % len(ZONES)], cluster, manner) for number in range(balancers)
+        new_balancer(directory / f"lb{number}", ZONES[number % len(ZONES)], cluster, manner)
+        for number in range(balancers)
     ]
     try:
         yield World(cluster, found)
@@ -283,7 +284,7 @@ async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterato
             await balancer.loop.reconciler.config_updater.close()
 
 
-def _balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Balancer:
+def new_balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Balancer:
     folder.mkdir(parents=True)
     haproxy = SimulatedHAProxy(folder, cluster.failures)
 
