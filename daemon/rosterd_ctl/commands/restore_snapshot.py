@@ -26,6 +26,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
+from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.remote.snapshots import list_snapshots
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
@@ -186,7 +187,8 @@ class _Restore(Change):
             state = self._state()
             for container in state.running(self._site):
                 probes.checked(self._host.engine, container)  # Docker's own first probe may come much later
-            return Observation([state], observed.serving).faults(self._desired)
+            faults = Observation([state], observed.serving).faults(self._desired)
+            return faults or self._unproven_sites(state, observed.serving)
 
         def patience_s(fault: Fault) -> float:
             if not fault.is_starting:
@@ -196,3 +198,13 @@ class _Restore(Change):
 
         self._session.found.read()
         return self._session.lasting_faults(faults_in, patience_s) if self._desired else []
+
+    def _unproven_sites(self, state: HostState, served: Serving) -> list[Fault]:
+        """Return the closed sites that have only just started. No balancer shows whether these can serve."""
+        faults = []
+        for desired in self._desired:
+            is_young = any(state.now < container.started_at + STEADY_S for container in desired.running_on(state))
+            if is_young and served.closed_reason(desired.name):
+                text = f"is still starting on {state.name}"
+                faults.append(Fault(desired.name, text, rosterctl("logs", desired.name), is_starting=True))
+        return faults

@@ -199,6 +199,16 @@ def test_restore_fails_if_the_site_cannot_serve_and_names_the_way_back(upgraded,
     assert "restore-snapshot 3" in done.last_line
 
 
+@pytest.mark.parametrize(("behaviour", "exit_code"), [(Behaviour.RUNS, 0), (Behaviour.CRASHES, 1)])
+def test_restore_sees_a_crash_of_a_site_that_is_closed(upgraded, behaviour, exit_code):
+    docker = upgraded.web1.docker
+    docker.remove_container(docker.running("reader")[0].id, force=True)  # waiting for it would hide the fault
+    (site,) = docker.running("web")
+    upgraded.balancer.drained.add(site)
+    site.image["Behaviours"][site.command] = behaviour
+    assert restore(upgraded, 2).exit_code == exit_code, upgraded.command.output
+
+
 def test_restore_without_a_start_starts_no_writer(upgraded):
     done = restore(upgraded, 2, starts=False)
     assert (done.exit_code, upgraded.running("web"), upgraded.running("reader")) == (0, [], ["db1"]), done.output
