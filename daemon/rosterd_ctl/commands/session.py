@@ -131,9 +131,10 @@ class Session:
 
     @cached_property
     def balancer(self) -> Host:
-        """The first host whose balancer runs, or if all have been asked, responds. Raises Refused."""
-        if self._needs.search is Search.EVERY_TRACE:
-            return next(host for host in self.hosts if host.name in self.found.served().balancers)
+        """The first host whose balancer runs. Raises Refused."""
+        if self._needs.search is Search.EVERY_TRACE:  # this goes on beside a balancer that runs and does not respond
+            responding = [host for host in self.hosts if host.name in self.found.served().balancers]
+            return find_balancer(responding or self.hosts)
         return find_balancer(self.hosts)
 
     @cached_property

@@ -17,10 +17,10 @@ from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.drift import refuse_partly_down
 from rosterd_ctl.state.history import History
 
-_OF_REPLICA: Final = ("ports", "restart", "scale", "hostname", "mac_address", "post_start", "pre_stop")
-"""Docker's DNS answers for a host name too."""
-_OF_DEPLOYED_REPLICA: Final = ("replicas", "restart_policy")
-_OF_ENDPOINT: Final = ("aliases", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+_REPLICA_KEYS: Final = ("ports", "restart", "scale", "hostname", "mac_address", "post_start", "pre_stop")
+"""The keys that only a serving container may have. `hostname` is one, since Docker's DNS answers for it."""
+_REPLICA_DEPLOY_KEYS: Final = ("replicas", "restart_policy")
+_ENDPOINT_KEYS: Final = ("aliases", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
 
 Located = tuple[HostState, Container]
 
@@ -53,7 +53,7 @@ def enterable(service: str, hosts: Sequence[HostState], history: History, urls: 
 
 
 def best_container(candidates: Sequence[Located], history: History, serving: Serving) -> Located:
-    """A container on trial may be gone in a moment, so one of the kept release comes first."""
+    """Return the container to enter. One of the kept release comes first, since one on trial may soon be gone."""
     kept = {release.number for release in history.live_releases}
 
     def fitness(located: Located) -> tuple[bool, int, bool, bool]:
@@ -66,6 +66,7 @@ def best_container(candidates: Sequence[Located], history: History, serving: Ser
 
 
 def _among(hosts: Sequence[HostState], urls: Collection[str], service: str) -> list[HostState]:
+    """Return those of a service's hosts that --on allows. Raises Refused if there is none."""
     allowed = [host for host in hosts if not urls or host.url in urls]
     if not allowed:
         raise Refused(f"{service} does not run on {', '.join(urls)}: give --on {hosts[0].url}")
@@ -91,18 +92,19 @@ class OneOff:
         return any(self.definitions.matches(container.labels, self.service, self.host) for container in present)
 
     def document(self) -> Document:
-        """It has no other service, so that Compose cannot touch one. Raises Refused."""
+        """Return its Compose file, which has no other service, so that Compose cannot touch one. Raises Refused."""
         document = self.definitions.document(self.host, self.release)
-        definition = _without(document["services"][self.service.name], _OF_REPLICA)
+        definition = _without(document["services"][self.service.name], _REPLICA_KEYS)
         definition["healthcheck"] = {"disable": True}
         if "deploy" in definition:
-            definition["deploy"] = _without(definition["deploy"], _OF_DEPLOYED_REPLICA)
+            definition["deploy"] = _without(definition["deploy"], _REPLICA_DEPLOY_KEYS)
         if "networks" in definition:
             networks = definition["networks"].items()
-            definition["networks"] = {key: _without(network or {}, _OF_ENDPOINT) for key, network in networks}
+            definition["networks"] = {key: _without(network or {}, _ENDPOINT_KEYS) for key, network in networks}
         return document | {"services": {self.service.name: self._with_containers_for_services(definition)}}
 
     def _with_containers_for_services(self, definition: Document) -> Document:
+        """Return a definition that names containers wherever it has named other services."""
         changed = _without(definition, ["links", "volumes_from"])
         for key in ("network_mode", "pid", "ipc"):
             kind, _, other = definition.get(key, "").partition(":")
@@ -129,7 +131,7 @@ class OneOff:
 def one_off(
     name: str, hosts: Sequence[HostState], history: History, urls: Collection[str], *, has_command: bool
 ) -> OneOff:
-    """Raises Refused."""
+    """Return the container that `run` creates for a service. `urls` are those of `--on`. Raises Refused."""
     project = history.current
     if project is None or not any(host.containers for host in hosts):
         raise _nothing_runs()
@@ -140,7 +142,8 @@ def one_off(
         raise Refused(
             f"{name} has data, which a second container could damage: use {rosterctl('exec', name, 'COMMAND')}"
         )
-    if not (has_command or service.kind is Kind.MIGRATION or history.is_job(name)):
+    ends_by_itself = service.kind is Kind.MIGRATION or history.is_job(name)
+    if not has_command and not ends_by_itself:
         raise Refused(f"this would start a second {name}: give a command, as in {rosterctl('run', name, 'sh')}")
     names = {other: _host_names(other, history) for other in project.services}
     definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
@@ -162,7 +165,7 @@ def _may_restore_snapshot(history: History) -> bool:
 
 
 def _host_names(service: str, history: History) -> Sequence[str]:
-    """No release may have started it: a database of plain Compose, or a migration that was skipped."""
+    """Return where a service belongs, also if no release has started it, as with a migration that was skipped."""
     layout = history.layout
     own = [name for name, url in layout.urls.items() if url in history.services[service].hosts]
     return history.hosts_of(service) or layout.data_hosts.get(service) or own or [layout.first_host]

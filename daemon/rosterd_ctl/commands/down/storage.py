@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
@@ -51,7 +50,7 @@ def delete(host: Host, resources: Sequence[Resource]) -> None:
     """Delete these resources. The history and the ledger stay, so that a second run can finish this."""
     paths = []
     for resource in resources:
-        with contextlib.suppress(NotFound):
+        with ignore_failure("the resource is gone already", NotFound):
             match resource.type:
                 case ResourceType.NETWORK:
                     host.engine.api.remove_network(resource.name)
