@@ -281,6 +281,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a Docker host with the sites of the page": (
         "cp compose/rosterd-host compose/rosterd-deploy ~/shop && cd ~/shop",
+        "rosterctl maint --service web",
+        "rosterctl ready --service web",
         "rosterctl maint --service wiki.example.org",
         "rosterctl ready --service wiki.example.org",
         "rosterctl status --unhealthy",
