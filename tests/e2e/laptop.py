@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psutil
 
-from testbed.containers.hosts import Host
+from testbed.containers.hosts import Host, attempt
 from testbed.containers.quick_start import build
 from testbed.containers.workstation import Workstation
 
@@ -19,14 +19,15 @@ PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400
 
 
+def stand_in(target: str) -> str:
+    """Build an image of projects/Dockerfile, and return its name."""
+    return build(f"rosterd-test-{target}", "--target", target, str(PROJECTS))
+
+
 def base_images() -> dict[str, str]:
     """Return rosterd's images and those that the projects build on, for `Lab.add`."""
-    django, postgres = (
-        build(f"rosterd-test-{each}", "--target", each, str(PROJECTS)) for each in ("django", "postgres")
-    )
-    return {"django": django, "postgres:17": postgres} | {
-        each: each for each in ("rosterd-balancer", "rosterd-registrar")
-    }
+    own = {each: each for each in ("rosterd-balancer", "rosterd-registrar")}
+    return own | {"django": stand_in("django"), "postgres:17": stand_in("postgres")}
 
 
 class Laptop(Workstation):
@@ -57,6 +58,16 @@ class Checkout:
         assert process.returncode == exit_code
         assert "Traceback (most recent call last):\n  File" not in output
         return output
+
+    def paste(self, commands: str, exit_code: int = 0, **variables: str) -> str:
+        """Run commands of the manual in a plain shell, where `~` is the laptop's home, and return their output."""
+        settings = shlex.join(f"{name}={value}" for name, value in {"HOME": self._laptop.home, **variables}.items())
+        plugins = 'DOCKER_CONFIG="${DOCKER_CONFIG:-$HOME/.docker}"'
+        script = f"cd {shlex.quote(str(self.folder))}; exec 2>&1 env {plugins} {settings} sh -c {shlex.quote(commands)}"
+        done = attempt(*self._laptop.command(script))
+        print(f"$ {commands}{done.stdout}")  # noqa: T201
+        assert done.returncode == exit_code
+        return done.stdout
 
     @contextmanager
     def at(self, arguments: str, words: str):

@@ -17,6 +17,7 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab
 from testbed.containers.quick_start import build_app, failed
 from testbed.containers.workstation import ROSTERCTL
+from testbed.markdown import Page
 from testbed.polling import until
 
 SHOP = {"image": "my-app", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}
@@ -50,6 +51,13 @@ def write_project(host: Host, name: str, services: Mapping[str, object], /, **se
     """Write a Compose file into the folder `name`."""
     (host.home / name).mkdir(exist_ok=True)
     (host.home / name / "compose.yaml").write_text(json.dumps({"services": services, **sections}))
+
+
+def printed(section: str, language: str) -> list[str]:
+    """Return the code blocks of a section of the guide, which is given like `backup.md#load-a-dump`."""
+    page, _, anchor = section.partition("#")
+    blocks = Page(HOME / "docs" / "guide" / page).blocks
+    return [block.text for block in blocks if (block.anchor, block.language) == (anchor, language)]
 
 
 def containers(host: Host, project: str, service: str = "app") -> list[str]:

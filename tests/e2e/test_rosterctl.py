@@ -15,7 +15,7 @@ from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import documented, failed
 from testbed.polling import until
 from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
-from tests.e2e.readme import containers, until_served
+from tests.e2e.readme import containers, printed, until_served
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 
@@ -36,6 +36,16 @@ class Team:
 
     def page(self, url):
         return self.lab.stranger.get(self.web1.address, url, timeout_s=40).body.split()
+
+    def status(self, url):
+        return self.lab.stranger.get(self.web1.address, url).status
+
+    def order(self, url):
+        site, _, path = url.partition("/")
+        self.web1.run(f"curl -fsS --noproxy '*' -X POST -H 'Host: {site}' http://127.0.0.1/{path}")
+
+    def orders(self, url):
+        return int(self.page(url)[2])
 
     def worker(self):
         (name,) = containers(self.web1, "shop", "worker")
@@ -72,7 +82,7 @@ def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
     until_served(team.lab, web1, 2, SHOP, "1")
     assert not containers(web2, "shop", "db")
     database = web1.docker("inspect", "--format={{.State.StartedAt}}", "shop-db-1")
-    web1.run("curl -fsS -X POST -H 'Host: shop.example.org' http://127.0.0.1/orders")
+    team.order(SHOP)
     shop.run("deploy")
     assert shop.outcomes() == ["kept"]
 
@@ -141,11 +151,72 @@ def take_down(team, checkout):
     checkout.run("down --volumes --yes", 2)
     checkout.run("down --yes")
     assert not containers(team.web1, "shop") + containers(team.web2, "shop")
-    assert team.lab.stranger.get(team.web1.address, SHOP).status == 404
+    assert team.status(SHOP) == 404
     assert json.loads(checkout.run("status --json"))["project"]["down"]
     assert "shop_db" in team.web1.docker("volume", "ls")
     checkout.run("down --volumes --yes --confirm shop")
     assert "shop_db" not in team.web1.docker("volume", "ls")
+
+
+def test_recipes_for_a_dump_and_a_preview_work_as_printed(team):
+    """The shop runs on web1 alone, which saves sending its image."""
+    shop = team.laptop.check_out("shop", "recipes")
+    shop.write("compose.yaml", documented(PAGE, "yaml")[0])
+    shop.edit("[ssh://web1, ssh://web2]", "[ssh://web1]")
+    shop.edit(", ssh://web2: 10.8.0.2", "")
+    shop.write(".env", "DB_PASSWORD=production\n")
+    shop.run("deploy")
+    team.order(SHOP)
+    make_and_load_a_dump(team, shop)
+    with team.traffic(SHOP) as responses:
+        make_and_remove_a_preview(team, shop)
+    assert not failed(responses)
+    assert {(each.body.split()[0], each.body.split()[2]) for each in responses} == {("1", "1")}, "version and orders"
+    shop.run("down --volumes --yes --confirm shop")
+
+
+def make_and_load_a_dump(team, shop):
+    """The shop has one order, before and afterwards."""
+    (make,) = (block for block in printed("backup.md#back-up", "sh") if "pg_dump" in block)
+    (load,) = printed("backup.md#load-a-dump", "sh")
+    dump = team.laptop.home / "shop.sql"
+    shop.paste(make)
+    whole = dump.read_text()
+    assert dump.stat().st_mode & 0o077 == 0
+    team.order(SHOP)
+
+    dump.write_text(whole[: len(whole) // 2])
+    shop.paste(load, 1)
+    assert team.orders(SHOP) == 2
+
+    dump.write_text(f"{whole}SELECT no_such_function();\n")
+    shop.paste(load, 1)
+    until(lambda: team.status(SHOP) == 503, "the site to stay in maintenance")
+    assert "orders=2" in shop.run(
+        """exec db psql -U postgres -tc "SELECT 'orders=' || count(*) FROM django_session" """
+    )
+
+    dump.write_text(whole)
+    shop.paste(load)
+    until_served(team.lab, team.web1, 1, SHOP)
+    assert team.orders(SHOP) == 1
+
+
+def make_and_remove_a_preview(team, shop):
+    section, branch = "deploys.md#a-preview-for-each-branch", "Fix/cart_2"
+    (override,), (make, remove) = printed(section, "yaml"), printed(section, "sh")
+    shop.write("preview.yaml", override)
+    shop.write("preview.env", "DB_PASSWORD=preview\n")
+    shop.write("VERSION", "2")
+    project = re.search(r"http://(shop-[0-9a-f]{8})\.preview\.example\.org/", shop.paste(make, BRANCH=branch))[1]
+    preview = f"{project}.preview.example.org/orders"
+    until_served(team.lab, team.web1, 1, preview, "2")
+    assert team.orders(preview) == 0
+    team.order(preview)
+
+    shop.paste(remove, BRANCH=branch)
+    assert team.status(preview) == 404
+    assert project not in team.web1.run("docker ps -a; docker volume ls; docker network ls; ls /var/lib/rosterctl/*")
 
 
 def test_app_that_runs_once_keeps_its_data_and_every_request(team):

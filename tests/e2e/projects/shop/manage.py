@@ -19,7 +19,7 @@ VERSION = Path("VERSION").read_text().strip()
 DATABASE = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "USER": "postgres", "CONN_MAX_AGE": 60}
 
 settings.configure(
-    ALLOWED_HOSTS=["shop.example.org"],
+    ALLOWED_HOSTS=["shop.example.org", ".preview.example.org"],
     ROOT_URLCONF=__name__,
     MIDDLEWARE=["django.middleware.common.CommonMiddleware"],
     INSTALLED_APPS=["django.contrib.sessions"],
