@@ -32,6 +32,8 @@ SIGNALS: Final = (
     ("SIGTERM, SIGINT", "Stop the daemon; HAProxy keeps serving."),
     ("SIGHUP", "Read settings and template again, also those that were rejected before."),
     ("SIGUSR1", "Override the isolation guard until it disengages, as `rosterd guard override` does."),
+    ("SIGUSR2", "Validate the configuration and reload HAProxy, as `rosterd reload` does."),
+    ("SIGRTMIN", "The same, but only if a file has changed, as `rosterd reload --if-changed` does."),
 )
 
 FILES: Final = ("template_file", "config_file", "state_dir", "master_socket", "runtime_socket")

@@ -10,6 +10,7 @@ from rosterd.certificates.changes import CertificateFile
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Member, Running, RunningServer, ServerKey
+from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
@@ -104,6 +105,8 @@ class Report:
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
     settings_digest: str = ""
+    changed_files: tuple[ChangedFile, ...] = ()
+    requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

@@ -49,6 +49,7 @@ DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "d
 ROLLED_BACK, RULES_DIFFER, UNFINISHED = "rolled back", "rules differ", "unfinished deploy"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 DECLARATION, UNUSED_TAG, REMOVED = "declaration", "unused tag", "removed"
+FILE_REJECTED, FILE_WAITS = "file rejected", "file waits"
 HOST, REFUSED, MISSING = "host", "refused", "missing"
 
 OPEN_GOSSIP = (
@@ -76,7 +77,7 @@ def troubles_of(status: Json) -> tuple[Trouble, ...]:
     """Return all problems, the urgent ones first."""
     kinds: dict[str, list[Trouble]] = {}
     of_sites = _of_certificates, _of_services, _of_requests, _of_releases, _of_servers, _of_members
-    for source in _of_balancer, _of_hosts, *of_sites, _of_missing_nodes:
+    for source in _of_balancer, _file_problems, _of_hosts, *of_sites, _of_missing_nodes:
         for trouble in source(status):
             kinds.setdefault(trouble.kind, []).append(trouble)
     found: list[Trouble] = []
@@ -105,6 +106,15 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
     yield from (Trouble(RULES_DIFFER, row["text"], urgent=True) for row in status.get("rule_differences", ()))
     if agent.get("admits_anyone"):
         yield Trouble(OPEN, OPEN_GOSSIP)
+
+
+def _file_problems(status: Json) -> Iterator[Trouble]:
+    for row in status.get("changed_files", ()):
+        text = f"{row['file']}: {row['reason'].removesuffix('.')}".replace("\n", "; ")
+        if row["rejected"]:
+            yield Trouble(FILE_REJECTED, f"{text}; HAProxy goes on with the content that it has", urgent=True)
+        else:
+            yield Trouble(FILE_WAITS, text, for_s=row["due_in_s"])
 
 
 def _of_hosts(status: Json) -> Iterator[Trouble]:
@@ -357,7 +367,10 @@ def sync_of(status: Json) -> Headline:
         return Headline("not in sync", Mood.BAD)
     if status["blueprint"]["error"]:
         return Headline("edit rejected", Mood.WARN)
-    if status["plan"]["action"] != "nothing":
+    changed_files = status.get("changed_files", ())
+    if any(row["rejected"] for row in changed_files):
+        return Headline("file rejected", Mood.WARN)
+    if status["plan"]["action"] != "nothing" or changed_files:
         return Headline("applying changes", Mood.WAITING)
     return Headline("in sync", Mood.GOOD)
 
@@ -396,6 +409,8 @@ REMEDIES: Mapping[str, Remedy] = {
     GUARD: Remedy("the-guard-is-engaged", advice.MEMBERS),
     GUARD_OVERRIDDEN: Remedy("the-guard-is-engaged", advice.MEMBERS),
     EDIT_REJECTED: Remedy("an-edit-is-rejected", advice.rosterd("check")),
+    FILE_REJECTED: Remedy("a-file-is-rejected", None),
+    FILE_WAITS: Remedy("a-file-waits", advice.rosterd("reload")),
     ACTION_FAILED: Remedy("a-change-cannot-be-applied", advice.EVENTS),
     NOT_APPLIED: Remedy("a-change-cannot-be-applied", advice.rosterd("plan")),
     FALLBACK: Remedy("a-service-does-not-serve", _EXPLAIN),

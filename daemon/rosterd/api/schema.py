@@ -287,6 +287,34 @@ class MissingNode(TypedDict):
     """Whether it makes the status a warning; see `serf.missing_warning_s`."""
 
 
+class ChangedFile(TypedDict):
+    """A file that the configuration reads, and whose present content HAProxy lacks."""
+
+    file: str
+    """The file, as the configuration names it."""
+    rejected: bool
+    """Whether HAProxy cannot use the file. If false, the file waits for a reload."""
+    reason: str
+    """HAProxy's error, or what the reload waits for."""
+    due_in_s: float | None
+    """Time until the reload; null if that is not known."""
+
+
+class RequestedReloads(TypedDict):
+    """The requests of `rosterd reload` since the daemon's start."""
+
+    received: int
+    """Number of requests."""
+    answered: int
+    """Number of requests that have an outcome."""
+    outcome: str
+    """The last outcome: `reloaded`, `unchanged` or `failed`; empty before the first."""
+    error: str
+    """Why the last outcome is `failed`; empty otherwise."""
+    obstacle: str
+    """What a request without an outcome waits for."""
+
+
 class DeclarationError(TypedDict):
     """What some members declare, and do not get."""
 
@@ -966,6 +994,10 @@ class Status(TypedDict):
     """Number of reloads that failed or had no effect."""
     last_reload: LastReload | None
     """The last reload that was attempted; null before the first."""
+    changed_files: list[ChangedFile]
+    """Files that wait for a reload, or that HAProxy rejects; empty unless `reload.watch_files` is set."""
+    requested_reloads: RequestedReloads
+    """What became of `rosterd reload`."""
 
 
 class ServiceTraffic(TypedDict):

@@ -41,6 +41,7 @@ from rosterd.model import (
     Runtime,
     Wait,
 )
+from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import MissingNode
 from rosterd.model.running import WAIT_SERVER
@@ -503,6 +504,23 @@ def status_frame(
         "reloads": report.reloads,
         "reloads_failed": report.reloads_failed,
         "last_reload": _last_reload(report),
+        "changed_files": [_changed_file(report, each) for each in report.changed_files],
+        "requested_reloads": _requested_reloads(report.requested_reloads),
+    }
+
+
+def _changed_file(report: Report, file: ChangedFile) -> schema.ChangedFile:
+    due_in_s = None if file.due_at is None else -report.age_s(file.due_at)
+    return {"file": file.name, "rejected": file.is_rejected, "reason": file.reason, "due_in_s": due_in_s}
+
+
+def _requested_reloads(requests: RequestedReloads) -> schema.RequestedReloads:
+    return {
+        "received": requests.received,
+        "answered": requests.answered,
+        "outcome": requests.outcome,
+        "error": requests.error,
+        "obstacle": requests.obstacle,
     }
 
 

@@ -820,6 +820,22 @@ def forget(*, service: str, settings: Path | None, reason: str) -> int:
     return forget.forget(settings, service, reason)
 
 
+@app.listed(CONFIGURE, "Reload HAProxy now, with the files that it reads.", click.Command)
+@_settings
+@_flag("--if-changed", help="Reload only if a file that the configuration reads has changed")
+@_seconds("--timeout", type=_Seconds(0.1), default=60.0, help="Time to wait for the outcome")
+def reload(*, settings: Path | None, if_changed: bool, timeout: float) -> int:
+    """Read settings and template again, and reload HAProxy with its lists, maps, error pages, CA files and scripts.
+
+    The reload is validated first, and does not wait for the minute between two reloads for changed files. Exit code 6
+    if HAProxy rejects a file or cannot be reloaded; the old worker then goes on. Exit code 1 if an edit of settings
+    or template is rejected, or if the reload still waits after the timeout.
+    """
+    from rosterd.cli import reload
+
+    return reload.reload(settings, timeout, if_changed=if_changed)
+
+
 @app.listed(INCIDENTS, "Save the daemon's recent decisions to a file.", click.Command)
 @click.argument("file", type=_FILE_NAME)
 @_settings

@@ -228,7 +228,7 @@ def override_guard(settings_file: Path | None) -> int:
     return 0
 
 
-def signal_daemon(pid: int, number: signal.Signals) -> None:
+def signal_daemon(pid: int, number: int) -> None:
     """Raises `DaemonUnreachable`."""
     try:
         # The daemon may run in another container: here its process id may belong to another program.

@@ -99,4 +99,6 @@ class Control:
             reloads=config_updater.reloads,
             reloads_failed=config_updater.reloads_failed,
             last_reload=config_updater.last_reload,
+            changed_files=loop.file_reloads.changed_files(),
+            requested_reloads=loop.file_reloads.requested_reloads(),
         )

@@ -8,12 +8,14 @@ import os
 import signal
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
+from functools import partial
 from typing import Any, TypeAlias
 
 import structlog
 
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.system.sd_notify import Notifier
+from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
 
 log = structlog.get_logger(__name__)
 
@@ -24,6 +26,8 @@ SECOND_SIGNAL_AFTER_S = 0.5
 @contextlib.contextmanager
 def handling_signals(stop: asyncio.Event, reconciler: Reconciler) -> Iterator[None]:
     """Handle signals: SIGTERM and SIGINT stop, SIGHUP rereads settings and template, SIGUSR1 overrides the guard.
+
+    Two further signals are those of `rosterd reload`.
 
     The handlers are set by Python's `signal` module and not by the event loop: a second SIGTERM or SIGINT ends the
     process even if the loop hangs.
@@ -46,18 +50,20 @@ def handling_signals(stop: asyncio.Event, reconciler: Reconciler) -> Iterator[No
 
         return handle
 
-    handlers: dict[signal.Signals, Callable[[int, object], None]] = {
+    handlers: dict[int, Callable[[int, object], None]] = {
         signal.SIGTERM: stop_or_end,
         signal.SIGINT: stop_or_end,
         signal.SIGHUP: in_loop(reconciler.reread),
         signal.SIGUSR1: in_loop(reconciler.override_guard),
+        RELOAD: in_loop(partial(reconciler.request_reload, is_forced=True)),
+        RELOAD_IF_CHANGED: in_loop(partial(reconciler.request_reload, is_forced=False)),
     }
     for number, handler in handlers.items():
         signal.signal(number, handler)
     try:
         yield
     finally:
-        for number in (signal.SIGHUP, signal.SIGUSR1):
+        for number in (signal.SIGHUP, signal.SIGUSR1, RELOAD, RELOAD_IF_CHANGED):
             # The process is about to end; its default action for these signals would end it out of order.
             signal.signal(number, signal.SIG_IGN)
 

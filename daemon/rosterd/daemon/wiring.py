@@ -37,6 +37,9 @@ from rosterd.model.member import BalancerState, MissingNode
 from rosterd.model.seed import parse_seed
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
+from rosterd.proxy.referenced_files.finder import ReferenceFinder
+from rosterd.proxy.referenced_files.store import Store
+from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
@@ -104,6 +107,7 @@ def build_dependencies(
     socket = HAProxySocket(proxy.master_socket, proxy.socket_timeout_s)
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
     file = ConfigFile(proxy.config_file, proxy.state_dir)
+    referenced = FileTracker(Store(proxy.config_file, proxy.state_dir), ReferenceFinder(proxy, master).find)
     return Dependencies(
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir),
@@ -111,7 +115,7 @@ def build_dependencies(
         claims_file=ClaimsFile(proxy.state_dir),
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
-        installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock),
+        installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock, referenced),
         notifier=Notifier(os.environ, pid, clock),
         journal=Journal(traces(process_id), Metrics(), clock),
         clock=clock,

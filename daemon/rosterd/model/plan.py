@@ -19,6 +19,8 @@ class ReasonKind(Enum):
     SERVER_REMOVED = "server_removed"
     SERVER_CHANGED = "server_changed"
     COMMAND_REJECTED = "command_rejected"
+    FILE = "file"
+    REQUESTED = "requested"
 
 
 @dataclass(frozen=True, slots=True)

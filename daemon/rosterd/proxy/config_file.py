@@ -66,6 +66,7 @@ class ConfigFile:
         self._seen: Stamp = ()
         self._is_being_replaced = False
         self.path = path
+        self.state_dir = state_dir
         self.server_state = self._target.with_name(f"{self._target.name}{SERVER_STATE_SUFFIX}")
         """The server state file beside the configuration file; a reload keeps the servers' health by it."""
         self._counters = self._target.with_name(f"{self._target.name}{COUNTERS_SUFFIX}")

@@ -17,11 +17,22 @@ from typing import Protocol, TypeVar
 
 import structlog
 
-from rosterd.errors import ConfigFileError, ProxyError, ReloadFailed, ReloadPostponed
+from rosterd.errors import (
+    ConfigFileError,
+    ConfigRefused,
+    ProxyDied,
+    ProxyError,
+    ReloadFailed,
+    ReloadPostponed,
+    StartRefused,
+)
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.state_file import checked_servers
 from rosterd.proxy.kept_state import LastState, kept_counters, kept_health
+from rosterd.proxy.referenced_files.references import Reference
+from rosterd.proxy.referenced_files.store import Store
+from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
 from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
@@ -93,10 +104,18 @@ class _Passed:
 
 
 class Installer:
-    """One call at a time: its owner awaits each."""
+    """One call at a time: its owner awaits each. `referenced` follows the files that the configuration reads."""
 
-    def __init__(self, file: ConfigFile, checker: ChecksConfig, master: Master, clock: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        file: ConfigFile,
+        checker: ChecksConfig,
+        master: Master,
+        clock: Callable[[], float],
+        referenced: FileTracker | None = None,
+    ) -> None:
         self.file = file
+        self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references)
         self._checker = checker
         self.master = master
         self._clock = clock
@@ -106,14 +125,24 @@ class Installer:
         """The last check, until a reload uses it."""
         self._last_check_s = 0.0
 
-    async def reload(self, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
+    async def reload(
+        self, text: str, max_old_workers: int, *, ends_oldest: bool = False, for_files: bool = False
+    ) -> Applied:
         """Make HAProxy run `text`, and return the proof. `ends_oldest` makes room among the old workers.
+
+        `for_files` says that HAProxy runs the text already, so that a failure is that of the files which it reads.
 
         Raises `ReloadPostponed` while `max_old_workers` old workers still run, `ProxyUnreachable`, `ConfigRefused`,
         `ProxyBinaryError` or `ConfigFileError`, all of them before anything has changed; `ReloadFailed` or
         `ProxyGarbled` after the last known good text was restored.
         """
-        applied = await self._reload_within(text, max_old_workers, ends_oldest=ends_oldest)
+        try:
+            applied = await self._reload_within(text, max_old_workers, ends_oldest=ends_oldest, for_files=for_files)
+        except (ConfigRefused, StartRefused, ProxyDied) as error:
+            at_start = not isinstance(error, ConfigRefused)
+            if for_files or at_start:
+                self.referenced.reject_changed(str(error), at_start=at_start, if_named=not for_files)
+            raise
         await self.confirm(text)
         return applied
 
@@ -135,7 +164,9 @@ class Installer:
         await self.confirm(text)
         return applied
 
-    async def _reload_within(self, text: str, max_old_workers: int, *, ends_oldest: bool) -> Applied:
+    async def _reload_within(
+        self, text: str, max_old_workers: int, *, ends_oldest: bool, for_files: bool = False
+    ) -> Applied:
         """The daemon may not signal HAProxy's workers, so the master ends them, by a line for this reload alone.
 
         As a fixed line, it would also end a single old worker after so many reloads.
@@ -143,19 +174,35 @@ class Installer:
         processes = await (self.master.processes() if ends_oldest else self.ready_processes(max_old_workers))
         ended = sorted(processes.old_workers, key=lambda worker: worker.reloads)[max_old_workers - 1 :]
         if not ended:
-            return await self._reload(text, processes)
-        applied = await self._reload(f"{text}global\n    mworker-max-reloads {ended[0].reloads}\n", processes)
+            return await self._reload(text, processes, for_files=for_files)
+        ending = f"{text}global\n    mworker-max-reloads {ended[0].reloads}\n"
+        applied = await self._reload(ending, processes, for_files=for_files)
         for worker in ended:
             log.warning("old_worker.ended", pid=worker.pid, max_old_workers=max_old_workers)
         with suppress(ProxyError):  # a later pass finds the difference, and writes the file
             await self.follow(text)
         return applied
 
-    async def _reload(self, text: str, processes: Processes) -> Applied:
-        before, passed = self.file.read(), self._just_passed(text)
+    async def _reload(self, text: str, processes: Processes, *, for_files: bool) -> Applied:
+        """Check and install the text, load it, and note which files the new worker has."""
+        before, referenced = self.file.read(), self.referenced
+        passed = None if for_files else self._just_passed(text)
+
+        async def install(usable: str) -> tuple[str, Followed]:
+            return usable, await self._follow(usable, passed if usable == text else None)
+
         await self._check_start(text, processes.version)
-        followed = await self._follow(text, passed)
-        self._passed = None
+        async with referenced.reloading(text) as versions:
+            installed, followed = await referenced.try_with_copies(text, install, to_reload=True)
+            self._passed = None
+            if for_files and referenced.rejections and not referenced.loadable:  # a new worker would be the same
+                raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in referenced.rejections.values())))
+            applied = await self._load(installed, processes, followed, before)
+            await referenced.note_reload(applied.proof.worker_pid, installed, versions)
+        return applied
+
+    async def _load(self, text: str, processes: Processes, followed: Followed, before: str | None) -> Applied:
+        """Have HAProxy load the installed text, and restore the file if that fails."""
         tail = self.master.stderr_tail()
         started = self._clock()
         try:
@@ -231,7 +278,7 @@ class Installer:
 
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError` before anything has changed.
         """
-        return await self._follow(text, None)
+        return await self.referenced.try_with_copies(text, partial(self._follow, passed=None))
 
     async def _follow(self, text: str, passed: _Passed | None) -> Followed:
         if text == self.file.read():
@@ -259,6 +306,9 @@ class Installer:
 
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError`.
         """
+        return await self.referenced.try_with_copies(text, self._check_candidate)
+
+    async def _check_candidate(self, text: str) -> tuple[str, ...]:
         async with self._candidate(text) as candidate:
             return (await self._check(candidate, text)).warnings
 
@@ -310,6 +360,10 @@ class Installer:
         if text is not None:
             self.file.write(text)
         return text is not None
+
+
+async def _no_references(_text: str) -> dict[str, Reference]:
+    return {}
 
 
 async def _to_its_end(work: Callable[[], T]) -> T:

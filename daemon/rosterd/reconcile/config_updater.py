@@ -34,10 +34,11 @@ from rosterd.errors import (
     StartRefused,
     TemplateError,
 )
-from rosterd.model import Desired, Reload
+from rosterd.model import Desired, ReasonKind, Reload
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.proxy.config_text.diagnostics import KnownWarnings, explain
 from rosterd.proxy.installer import Applied, Installer
+from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.reconcile.journal import added_lines, removed_lines, shown_reasons
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import LastReload
@@ -55,6 +56,10 @@ POSTPONE_S = 0.25
 
 SHORT_OF_MEMORY_S = 30.0
 """How long the newest old worker has to finish its requests before a reload ends it for lack of memory."""
+
+
+_FOR_FILES = frozenset({ReasonKind.FILE, ReasonKind.REQUESTED})
+"""The reasons of a reload that changes no line of the configuration."""
 
 
 class _Job(Debounce):
@@ -97,6 +102,8 @@ class ConfigUpdater:
         self._installed: Desired | None = None
         self._last_match: tuple[str | None, Desired | None] = None, None
         """Contents of the file, and a desired state that was found to render to them."""
+        self._last_read: tuple[str | None, str | None] = None, None
+        """Contents of the file, and the same without copies of referenced files."""
         self._write = _Job(clock())
         self._background: asyncio.Task[None] | None = None
         """The only file operation in progress. Kept until it is awaited, so that its exception reaches the loop."""
@@ -149,12 +156,15 @@ class ConfigUpdater:
         return self._is_writing or self._write.due_at is not None
 
     def config_on_disk(self) -> str | None:
-        """Return what HAProxy would start from; None if the file is missing or unreadable."""
+        """Return what HAProxy would start from, as it was rendered; None if the file is missing or unreadable."""
         try:
-            return self._file.read()
+            config = self._file.read()
         except ConfigFileError as error:
             self.error = str(error)  # may clear up by itself, so there is no back-off
             return None
+        if config is not self._last_read[0]:
+            self._last_read = config, config and without_copies(config)
+        return self._last_read[1]
 
     def last_good_config(self) -> str | None:
         return self._file.known_good()
@@ -340,6 +350,8 @@ class ConfigUpdater:
 
         `detour` is loaded first if the runtime socket has to be recreated. Raises `ReloadPostponed`.
         """
+        if plan.reasons[0].kind in _FOR_FILES:
+            return await self._reload_for_files(outcome, plan)
         installer, config, limit = self._installer, outcome.text, self._max_old_workers()
         reload = installer.reload if detour is None else partial(installer.reload_by, detour)
         action = reload(config, limit, ends_oldest=self._ends_oldest())
@@ -395,6 +407,75 @@ class ConfigUpdater:
     def _count_failed_reload(self, plan: Reload | None) -> None:
         self.reloads_failed += 1
         self._metrics.reload_failed(plan.reasons if plan else ())
+
+    # --- files that the configuration reads ------------------------------------------------------------------------
+
+    async def track_files(self) -> None:
+        """Have the tracker follow the files that the configuration file refers to."""
+        if self.config_on_disk() is not None and (config := self._last_read[0]) is not None:
+            await self._installer.referenced.track(config)
+
+    def check_files_soon(self, on_done: Callable[[float], object]) -> None:
+        """Check the file with the files that it reads, so that HAProxy can restart; `on_done` gets the duration."""
+        config = self.config_on_disk()
+        if config is not None and (self._background is None or self._background.done()):
+            self._start(self._check_files(self._background, config, on_done))
+
+    async def _check_files(
+        self, earlier: asyncio.Task[None] | None, config: str, on_done: Callable[[float], object]
+    ) -> None:
+        if earlier is not None:
+            await earlier
+        referenced, began_at = self._installer.referenced, self._clock()
+        referenced.needs_check = False
+        try:
+            await self._installer.follow(config)
+        except ConfigRefused as error:
+            referenced.reject_changed(str(error), at_start=False)
+        except ProxyError as error:
+            log.warning("file.backup_failed", error=str(error), effect="changed files are checked by the next reload")
+        on_done(self._clock() - began_at)
+        self._wake()
+
+    async def obstacle_to_file_reload(self, *, is_requested: bool) -> str:
+        """Return why a reload for files has to wait; empty if it can start."""
+        limit, ends_oldest = self._limits_for_files(is_requested=is_requested)
+        try:
+            if not ends_oldest:
+                await self._installer.ready_processes(limit)
+        except ReloadPostponed as error:
+            return str(error)
+        except ProxyError:
+            pass  # the reload runs into the same error, and reports it
+        return ""
+
+    def _limits_for_files(self, *, is_requested: bool) -> tuple[int, bool]:
+        """Return the limit of old workers, and whether to end the oldest at that limit.
+
+        An automatic reload ends none. It also leaves half of the places free, or the next edit would end one for it.
+        """
+        if is_requested:
+            return self._max_old_workers(), self._ends_oldest()
+        return max(1, self._max_old_workers() // 2), False
+
+    async def _reload_for_files(self, outcome: Outcome, plan: Reload) -> Applied | None:
+        """Reload with the text that HAProxy runs. A failure is no fault of the revision, and starts no back-off."""
+        await self.wait_for_file()
+        limit, ends_oldest = self._limits_for_files(is_requested=plan.reasons[0].kind is ReasonKind.REQUESTED)
+        try:
+            applied = await self._installer.reload(outcome.text, limit, ends_oldest=ends_oldest, for_files=True)
+        except ReloadPostponed:
+            raise
+        except ProxyError as error:
+            self._last_failure = str(error)
+            if not isinstance(error, ConfigRefused):
+                self._count_failed_reload(plan)
+                log.error("reload.failed", kind=type(error).__name__, error=str(error), reasons=shown_reasons(plan))
+            self._record_reload(plan)
+            return None
+        self._last_failure = ""
+        self._reload.fired(self._clock())
+        return replace(applied, warnings=self._warnings.of_reload(applied.warnings))
 
     # --- candidates ------------------------------------------------------------------------------------------------
 

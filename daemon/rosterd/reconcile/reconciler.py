@@ -35,6 +35,7 @@ from rosterd.reconcile.config_updater import ConfigUpdater
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.features import Certificates, TrafficSteering
+from rosterd.reconcile.file_reloads import FileReloads
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
@@ -170,6 +171,7 @@ class Reconciler:
             clock=clock,
             jitter=deps.jitter,
         )
+        self.file_reloads = FileReloads(deps.installer.referenced, self.config_updater, deps.edits, deps.runtime, clock)
 
         self.version = 0
         """Changes whenever the state of the loop may have."""
@@ -196,6 +198,7 @@ class Reconciler:
             return
         planned = await self._plan(goal, now)
         await self._apply(planned, goal)
+        await self._reload_for_files(planned.plan, goal)
 
     # --- observe ---------------------------------------------------------------------------------------------------
 
@@ -464,6 +467,16 @@ class Reconciler:
         elif not self.observer.silence.has_lost_socket:  # that reload begins with another text
             self.config_updater.check_ahead(outcome)
 
+    async def _reload_for_files(self, applied: Plan | None, goal: Goal) -> None:
+        """Reload for a changed file or on request, if that is due and the pass had nothing else to send."""
+        has_sent_nothing = isinstance(applied, Nothing) or (isinstance(applied, Runtime) and not applied.actions)
+        is_idle = has_sent_nothing and not goal.is_on_trial
+        if plan := await self.file_reloads.next_reload(self.haproxy.running, is_idle=is_idle):
+            self._journal.begin("file")
+            self._journal.planned(plan)
+            await self._reload(plan, goal.outcome)
+            self.file_reloads.finish()
+
     def _quiet_s(self) -> float:
         """Return the time spent on the change of this pass; 0 if another change may have arrived meanwhile."""
         if self.wakeup.is_set() or self._edits.are_under_way:
@@ -569,8 +582,7 @@ class Reconciler:
         now, decision = self._clock(), self.decider.decision
         deadlines = decision.review_at if decision else None, self._stale_at, self.startup.first_file_at
         times = [self.polls.due_at, *(at for at in deadlines if at is not None and at > now)]
-        if (deploy_at := self.config_updater.due_at) is not None:
-            times.append(deploy_at)
+        times += (at for at in (self.config_updater.due_at, self.file_reloads.due_at) if at is not None)
         return max(0.0, min(times) - now)
 
     async def _sleep(self, max_s: float) -> None:
@@ -617,6 +629,10 @@ class Reconciler:
         self._certificates.retry()
         self.wake("file")
 
+    def request_reload(self, *, is_forced: bool) -> None:
+        self.file_reloads.request(is_forced=is_forced)
+        self.wake("operator")
+
     def override_guard(self) -> None:
         self.decider.override_guard()
         self.wake("operator")
@@ -624,7 +640,8 @@ class Reconciler:
     @property
     def watchers(self) -> tuple[Callable[[], Coroutine[Any, Any, None]], ...]:
         """The tasks that wake the loop when one of its inputs changes. Each runs until it is cancelled."""
-        return partial(self._edits.run, partial(self.wake, "file")), *self.weighting.watchers
+        wake = partial(self.wake, "file")
+        return partial(self._edits.run, wake), partial(self.file_reloads.run, wake), *self.weighting.watchers
 
     @property
     def is_alive(self) -> bool:

@@ -468,6 +468,11 @@ class ReloadSettings(Section):
         description="While less than this ratio of the machine's memory is available, reloads wait until no old worker "
         "is left; 0 disables this",
     )
+    watch_files: bool = Field(
+        default=False,
+        description="Reload HAProxy, at most once a minute, when a file changes that its configuration reads: a list, "
+        "a map, an error page, a CA file or a Lua script. The shipped settings turn this on",
+    )
     file_debounce_s: Seconds = Field(
         2.0, description="Write changes made at run time to the configuration file once nothing has changed for so long"
     )

@@ -9,6 +9,7 @@ The debounce (`Settling`) is pure:
 - An absent, empty or unreadable file waits `ABSENT_QUIET_S`: tools that remove and create a file need a moment.
 - All changed files must be complete, so that settings and template that are edited together are read together.
 - An edit is read at the latest `MAX_WAIT_S` after its first change, complete or not.
+- With `writer_patience_s`, a file that its writer keeps open waits that long, in place of both limits.
 """
 
 from __future__ import annotations
@@ -87,8 +88,9 @@ class _PendingFile:
             return ABSENT_QUIET_S
         return _QUIET_S.get(self.change, QUIET_S)
 
-    @property
-    def due_at(self) -> float:
+    def due_at(self, writer_patience_s: float | None) -> float:
+        if writer_patience_s is not None and self.change is FileChange.WRITTEN:
+            return self.since + writer_patience_s
         return min(self.changed_at + self.quiet_s, self.since + MAX_WAIT_S)
 
 
@@ -98,6 +100,7 @@ class Settling:
 
     known: FileStates
     """The state of the files when they were last read."""
+    writer_patience_s: float | None = None
     _files: dict[Path, _PendingFile] = field(default_factory=dict)
 
     @property
@@ -106,9 +109,14 @@ class Settling:
         return bool(self._files)
 
     @property
+    def has_writer(self) -> bool:
+        """True while a writer has changed a file, and is not known to have closed it."""
+        return any(file.change in (FileChange.WRITTEN, FileChange.UNSEEN) for file in self._files.values())
+
+    @property
     def due_at(self) -> float | None:
         """The time at which all files are complete unless one changes again; None if no file has changed."""
-        return max((file.due_at for file in self._files.values()), default=None)
+        return max((file.due_at(self.writer_patience_s) for file in self._files.values()), default=None)
 
     def note(self, path: Path, change: FileChange, now: float) -> None:
         file = self._files.get(path)

@@ -18,6 +18,7 @@ import structlog
 from watchdog.events import FileSystemEvent, FileSystemEventHandler
 from watchdog.observers import Observer
 from watchdog.observers.api import BaseObserver, ObservedWatch
+from watchdog.version import VERSION_MAJOR
 
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.settling import FileChange
@@ -26,6 +27,9 @@ log = structlog.get_logger(__name__)
 
 STOP_WITHIN_S = 1.0
 """The maximum wait for the end of the watcher's thread, so that it cannot keep the daemon from stopping."""
+
+REPORTS_ONLY_WRITES = VERSION_MAJOR >= 7
+"""Earlier versions of watchdog report a change of mode or owner as a write, which no close follows."""
 
 _CHANGES: Mapping[str, FileChange] = {
     "created": FileChange.CREATED,

@@ -32,6 +32,7 @@ BALANCER_COMMANDS: Final = {
     "check": "Validate the settings that the balancer has.",
     "plan": "Show what the balancer has yet to change in HAProxy.",
     "render": "Print HAProxy's configuration.",
+    "reload": "Reload HAProxy now, with the files that it reads.",
     "acme": "Retry certificate orders, or copy the ACME account key.",
     "keys": "List or rotate the gossip keys.",
     "record": "Save the balancer's recent decisions.",

@@ -15,7 +15,7 @@ from typing import Final
 
 from docker.types import LogConfig
 
-from rosterd_ctl.cluster import open_projects
+from rosterd_ctl.cluster import open_projects, reloads
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
@@ -81,11 +81,13 @@ class Edit:
         must_restart = not error and _needs_restart(balancer)
         if must_restart:
             error = _restart_daemon(balancer)
+        error = error or reloads.load_files(balancer, changed.keys() - {MAIN, open_projects.FILE})
         if error:
             earlier = {name: before.get(name, _NO_SETTINGS) for name in changed if name in before or name == MAIN}
             write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, earlier)
             if must_restart:
                 _restart_daemon(balancer)
+            reloads.load_files(balancer, earlier.keys() - {MAIN, open_projects.FILE})  # HAProxy may have some of them
             raise CtlError(f"{balancer.name} keeps its earlier settings: {localized(error)}")
         print_message(f"{balancer.name} has applied {', '.join(sorted(changed))}")
 

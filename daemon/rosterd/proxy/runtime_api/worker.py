@@ -97,7 +97,8 @@ def structure_of(info: Info) -> str:
 
 
 _INFO_FIELDS = {
-    key: re.compile(rf"(?m)^{key}:[ \t]*(.*?)[ \t]*$") for key in ("Version", "Pid", "description", "Stopping")
+    key: re.compile(rf"(?m)^{key}:[ \t]*(.*?)[ \t]*$")
+    for key in ("Version", "Pid", "description", "Stopping", "Uptime_sec", "BootTime_ms")
 }
 """`show info` has dozens of fields and is polled often, so the parser searches only for these."""
 
@@ -110,6 +111,15 @@ def parse_info(text: str) -> Info:
         description=_value(text, "description"),
         stopping=_value(text, "Stopping") == "1",
     )
+
+
+def max_age_s(info: str) -> float:
+    """Return the longest time since the worker may have begun to read its files, by its answer to `show info`.
+
+    The uptime is rounded down to seconds, and newer versions count the time of their start apart.
+    """
+    boot_ms = number(SHOW_INFO, _value(info, "BootTime_ms") or "0")
+    return number(SHOW_INFO, _field(info, "Uptime_sec")) + 1 + boot_ms / 1000
 
 
 def _value(text: str, key: str) -> str:

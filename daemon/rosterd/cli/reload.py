@@ -1,0 +1,58 @@
+"""`rosterd reload`, which signals the daemon and reads the outcome from its status."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from rosterd.cli.queries import ask_daemon, signal_daemon
+from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed
+from rosterd.escaping import escaped
+from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
+from rosterd_node import advice
+
+STATUS: Final = "/v1/status?limit=1"
+POLL_EVERY_S: Final = 0.1
+
+
+def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> int:
+    """Return 0 if HAProxy has all files, and 1 if an edit is rejected or the reload still waits.
+
+    Raises:
+        ReloadFailed: HAProxy rejects a file, or was not reloaded for another reason.
+        DaemonUnreachable: the daemon does not respond, may not be signalled, or has restarted meanwhile.
+        DaemonTooOld: the signal would end it.
+    """
+    before = ask_daemon(settings_file, STATUS)
+    if "requested_reloads" not in before:
+        raise DaemonTooOld(f"the running daemon, version {before['version']}, cannot reload on request: restart it")
+    signal_daemon(before["pid"], RELOAD_IF_CHANGED if if_changed else RELOAD)
+    give_up_at = time.monotonic() + within_s
+    while True:
+        status = ask_daemon(settings_file, STATUS)
+        requests = status["requested_reloads"]
+        if status["pid"] != before["pid"]:
+            raise DaemonUnreachable("the daemon has restarted meanwhile: run this again")
+        if requests["answered"] > before["requested_reloads"]["received"]:
+            return _show_outcome(status)
+        if time.monotonic() >= give_up_at:
+            cause = escaped(requests["obstacle"] or "the daemon is busy")
+            click.echo(f"rosterd: not reloaded within {within_s:g} s: {cause}; the reload stays pending", err=True)
+            return 1
+        time.sleep(POLL_EVERY_S)
+
+
+def _show_outcome(status: Mapping[str, Any]) -> int:
+    requests = status["requested_reloads"]
+    if requests["outcome"] == "failed":
+        raise ReloadFailed("\n".join(map(escaped, requests["error"].splitlines())))
+    click.echo("HAProxy was reloaded" if requests["outcome"] == "reloaded" else "HAProxy has every file already")
+    if error := status["blueprint"]["error"]:
+        cause = escaped(error.replace("\n", "; "))
+        click.echo(f"rosterd: an edit of settings or template is rejected: {cause}; see `{advice.STATUS}`", err=True)
+        return 1
+    return 0

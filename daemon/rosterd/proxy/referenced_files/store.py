@@ -1,0 +1,85 @@
+"""Keeps copies of referenced files beside the configuration file, and a record of those that HAProxy has loaded.
+
+A copy is named by its content, so it never changes under HAProxy. The methods block.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from hashlib import blake2b
+from pathlib import Path
+from typing import Any, Final
+
+from rosterd.system.files import Rights, flush, rights_of, write_beside
+from rosterd.system.stored_json import StoredJson
+
+COPIES_SUFFIX: Final = ".copies"
+RECORD: Final = "loaded-files.json"
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """What the worker `pid` was known to have at the Unix time `at`. The mappings have digests by names of files.
+
+    `loaded` lacks a file whose loaded content is not known. `good` has the last content that any worker has loaded.
+    """
+
+    pid: int = 0
+    at: float = 0.0
+    loaded: Mapping[str, str] = field(default_factory=dict)
+    good: Mapping[str, str] = field(default_factory=dict)
+
+
+class Store:
+    def __init__(self, config_file: Path, state_dir: Path) -> None:
+        self._config_file = config_file.resolve()
+        self._folder = self._config_file.with_name(self._config_file.name + COPIES_SUFFIX)
+        self._record = StoredJson(state_dir / RECORD, _record_in)
+
+    def copy_path(self, name: str, digest: str) -> Path:
+        name_digest = blake2b(name.encode(errors="surrogateescape"), digest_size=4).hexdigest()
+        readable = re.sub(r"[^A-Za-z0-9._-]", "_", Path(name).name)[-100:]
+        return self._folder / f"{name_digest}-{digest}-{readable}"
+
+    def keep(self, name: str, digest: str, content: bytes) -> None:
+        """Write a copy that those may read who may read the configuration file. Raises OSError."""
+        path = self.copy_path(name, digest)
+        if path.exists():
+            return
+        if not self._folder.is_dir():
+            self._folder.mkdir()
+            self._folder.chmod(0o755)  # whatever the umask: the mode of each copy decides
+        write_beside(path, content, rights_of(self._config_file, Rights(0o640))).replace(path)
+
+    def prune(self, needed: Collection[Path]) -> None:
+        """Remove all other copies."""
+        with suppress(OSError):
+            for path in self._folder.iterdir():
+                if path not in needed:
+                    path.unlink()
+
+    def read_record(self) -> Record:
+        """Raises OSError or ValueError."""
+        return self._record.read() or Record()
+
+    def write_record(self, record: Record) -> None:
+        """Write the record, once the copies that it names would survive a power failure. Raises as `read_record`."""
+        for name, digest in record.good.items():
+            with suppress(FileNotFoundError):
+                flush(self.copy_path(name, digest))
+        self._record.write({"pid": record.pid, "at": record.at, "loaded": record.loaded, "good": record.good})
+
+
+def digest_of_copy(copy: str) -> str:
+    """Return the digest of the content of a copy, by its path."""
+    _, _, rest = Path(copy).name.partition("-")
+    return rest.partition("-")[0]
+
+
+def _record_in(stored: Any) -> Record:  # noqa: ANN401  any JSON value
+    loaded = {name: str(digest) for name, digest in stored["loaded"].items()}
+    good = {name: str(digest) for name, digest in stored["good"].items()}
+    return Record(int(stored["pid"]), float(stored["at"]), loaded, good)

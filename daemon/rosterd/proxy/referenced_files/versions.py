@@ -1,0 +1,135 @@
+"""Reads a referenced file, and tells one content from another. The functions block; `Readers` runs them."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import glob
+import stat
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import blake2b
+from itertools import chain
+from pathlib import Path
+from typing import Final, TypeVar
+
+from rosterd.proxy.referenced_files.references import Kind, Reference
+from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.files import Stamp, read_regular, read_text, stamp_of
+from rosterd.system.settling import FileState
+
+T = TypeVar("T")
+
+ABSENT: Final = "absent"
+"""The digest of a file that does not exist, or cannot be read."""
+
+_BESIDE_CERTIFICATE: Final = (".key", ".ocsp", ".issuer", ".sctl")
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """One content of a referenced file. `changed_at` is Unix time.
+
+    `obstacle` says why HAProxy must not read the file: it would block, or misread the file without an error.
+    """
+
+    stamp: Stamp = ()
+    digest: str = ABSENT
+    changed_at: float = 0.0
+    obstacle: str = ""
+
+
+def is_same_file(one: Stamp, other: Stamp) -> bool:
+    """True if both stamps have the same device and inode: the file was written in place, and not replaced."""
+    return bool(one) and one[:2] == other[:2]
+
+
+def files_of(reference: Reference) -> list[Path]:
+    """Return the files that HAProxy reads for a reference; usually just the one that it names."""
+    path = reference.path
+    try:
+        if reference.kind is Kind.LUA_PATH:
+            pattern = glob.escape(str(path)).replace("[?]", "**/*")
+            return sorted(Path("/").glob(pattern.lstrip("/")))
+        if path.is_dir():
+            return sorted(each for each in path.iterdir() if each.is_file() and not each.name.startswith("."))
+        if reference.kind is Kind.CERTIFICATE:
+            return _with_companions(path)
+        if reference.kind is Kind.CERTIFICATE_LIST:
+            rows = (line.partition("#")[0].split() for line in read_text(path).splitlines())
+            return [path, *chain.from_iterable(_with_companions(reference.base / row[0]) for row in rows if row)]
+    except (OSError, ValueError):
+        pass  # HAProxy's check names what is wrong
+    return [path]
+
+
+def _with_companions(certificate: Path) -> list[Path]:
+    companions = (Path(f"{certificate}{suffix}") for suffix in _BESIDE_CERTIFICATE)
+    return [certificate, *filter(stamp_of, companions)]
+
+
+def state_of(reference: Reference) -> FileState:
+    """Return what `Settling` needs to know of a reference. A list may be large, so its content is not read."""
+    stamps = [stamp_of(path) for path in files_of(reference)]
+    size = sum(stamp[2] for stamp in stamps if stamp)
+    return FileState(tuple(chain.from_iterable(stamps)), b"present" if any(stamps) else b"", size)
+
+
+def read_version(reference: Reference, keep: Callable[[str, bytes], object]) -> Version | None:
+    """Return the present version; None if it changed while it was read.
+
+    `keep` gets digest and content, unless the reference stands for several files.
+    """
+    before, files = state_of(reference).stamp, files_of(reference)
+    digest, content = blake2b(digest_size=16), b""
+    try:
+        changed_at = max(map(_changed_at, (reference.path, *files)))
+        for path in files:
+            found = path.stat()
+            if stat.S_ISFIFO(found.st_mode):
+                return Version(before, obstacle="it is a FIFO: put a regular file in its place")
+            content = read_regular(path, found.st_size)
+            digest.update(f"{path.name}\0{len(content)}\0".encode(errors="surrogateescape"))
+            digest.update(content)
+    except OSError as error:
+        has_grown = error.errno == errno.EFBIG and state_of(reference).stamp != before
+        return None if has_grown else Version(before, changed_at=_changed_at(reference.path))
+    if state_of(reference).stamp != before:
+        return None
+    if reference.kind is Kind.LIST and b"\n" not in content and b"\r" in content.rstrip():
+        return Version(before, obstacle="its lines end with CR alone, so HAProxy reads only the first: save it with LF")
+    if files == [reference.path]:
+        keep(digest.hexdigest(), content)
+    return Version(before, digest.hexdigest(), changed_at)
+
+
+def _changed_at(path: Path) -> float:
+    """Return when the file, or a link on the way to it, has last changed. A writer cannot set this time."""
+    times = [0.0]
+    with suppress(OSError):
+        times += [each.lstat().st_ctime for each in (path, *path.parents) if each.is_symlink()]
+        times.append(path.stat().st_ctime)
+    return max(times)
+
+
+class Readers:
+    """Reads with a deadline. A file that hangs keeps its thread, and the other files get a new one."""
+
+    def __init__(self, new_reader: Callable[[], FileReader] = FileReader) -> None:
+        self._new_reader = new_reader
+        self._shared = new_reader()
+        self._stuck: dict[str, FileReader] = {}
+        self._one_at_a_time = asyncio.Lock()
+
+    async def run(self, name: str, read: Callable[[], T]) -> T:
+        """Return what `read` does with the file of this name. Raises `FilesHang`."""
+        async with self._one_at_a_time:
+            reader = self._stuck.pop(name, self._shared)
+            try:
+                return await reader.run(read)
+            except FilesHang:
+                self._stuck[name] = reader
+                if reader is self._shared:
+                    self._shared = self._new_reader()
+                raise

@@ -1,0 +1,163 @@
+"""Watches the referenced files, and has the tracker read each one when its writer has finished.
+
+Each file settles by itself, so one that never rests holds up no other. Polling finds what the watcher misses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from rosterd.proxy.referenced_files.references import Kind, Reference
+from rosterd.proxy.referenced_files.tracker import FileTracker
+from rosterd.proxy.referenced_files.versions import is_same_file, state_of
+from rosterd.system.event_loop import next_time
+from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.settling import OPEN_QUIET_S, FileChange, Settling
+from rosterd.system.watcher import REPORTS_ONLY_WRITES, Watcher
+
+POLL_EVERY_S: Final = 1.0
+
+WRITER_PATIENCE_S: Final = 300.0 if REPORTS_ONLY_WRITES else OPEN_QUIET_S
+"""How long a writer may keep a changed file open. A download may stall, and half of a list is often valid."""
+
+RESTLESS_WRITES: Final = 3
+RESTLESS_WITHIN_S: Final = 10.0
+"""A file that was rewritten in place so often within this time may be again at any moment."""
+
+
+class _WatchedFile:
+    def __init__(self, reference: Reference) -> None:
+        self.reference = reference
+        self.settling = Settling({}, WRITER_PATIENCE_S)
+        self.rewritten_at = deque[float](maxlen=RESTLESS_WRITES)
+        self._is_directory = False
+
+    def is_concerned_by(self, path: Path) -> bool:
+        """Each event in a directory is followed by one for the directory itself, which looks like a write."""
+        if path.parent == self.reference.path:
+            self._is_directory = True
+            return True
+        return path == self.reference.path and not self._is_directory
+
+    def is_restless(self, now: float) -> bool:
+        return len(self.rewritten_at) == RESTLESS_WRITES and now < self.rewritten_at[0] + RESTLESS_WITHIN_S
+
+
+class FileWatch:
+    def __init__(self, tracker: FileTracker, clock: Callable[[], float]) -> None:
+        self._tracker = tracker
+        self._clock = clock
+        self._files: dict[str, _WatchedFile] = {}
+        self._follower = FileReader()
+        self._must_follow = False
+        self._noted = asyncio.Event()
+
+    @property
+    def unfinished(self) -> list[str]:
+        """The files that a writer has changed and not yet closed, unless that is their usual state."""
+        now = self._clock()
+        return [name for name, file in self._files.items() if file.settling.has_writer and not file.is_restless(now)]
+
+    def update(self) -> None:
+        """Follow a change of the tracker's files, or of whether they are to be watched."""
+        if self._wanted() != {name: file.reference for name, file in self._files.items()}:
+            self._noted.set()
+
+    async def run(self, on_change: Callable[[str], object]) -> None:
+        """Call `on_change` with the name of each file that has a new version, or whose writer has begun or ended."""
+        while True:
+            while not self._wanted():
+                self._files = {}
+                self._noted.clear()
+                await self._noted.wait()
+            watcher, self._must_follow = Watcher(), True
+            with watcher.watching(self._note):
+                while self._wanted():
+                    self._noted.clear()
+                    await self._poll(watcher, on_change)
+                    await self._wait()
+
+    def _wanted(self) -> Mapping[str, Reference]:
+        tracker = self._tracker
+        return {**tracker.awaited, **tracker.references} if tracker.is_watching else {}
+
+    def _note(self, path: Path, change: FileChange) -> None:
+        for file in self._files.values():
+            if file.is_concerned_by(path):
+                had_writer = file.settling.has_writer
+                file.settling.note(file.reference.path, change, self._clock())
+                if not (had_writer and file.settling.has_writer):  # a large file is written in thousands of steps
+                    self._noted.set()
+        self._note_writers()
+
+    def _note_writers(self) -> None:
+        now = self._clock()
+        busy = (name for name, file in self._files.items() if file.settling.has_writer or file.is_restless(now))
+        self._tracker.being_written = frozenset(busy)
+
+    async def _poll(self, watcher: Watcher, on_change: Callable[[str], object]) -> None:
+        self._take_wanted()
+        if self._must_follow:
+            await self._follow(watcher)
+        has_changes = False
+        for name, file in self._files.items():
+            before = self._tracker.versions.get(name)
+            await self._read_if_complete(file)
+            if self._tracker.versions.get(name) != before:
+                has_changes = self._must_follow = True  # a link may lead elsewhere now
+                self._note_writers()
+                on_change(name)
+        self._note_writers()
+        if has_changes:
+            await self._follow(watcher)
+            await self._tracker.prune()
+
+    def _take_wanted(self) -> None:
+        known, self._files = self._files, {}
+        for name, reference in self._wanted().items():
+            is_known = name in known and known[name].reference == reference
+            self._files[name] = known[name] if is_known else _WatchedFile(reference)
+        self._must_follow |= self._files != known
+
+    async def _follow(self, watcher: Watcher) -> None:
+        paths = []
+        for name, file in self._files.items():
+            version = self._tracker.versions.get(name)
+            if file.reference.kind is not Kind.LUA_PATH and not (version and version.obstacle):
+                paths.append(file.reference.path)
+        self._must_follow = False
+        with suppress(FilesHang, OSError):  # polling goes on
+            await self._follower.run(partial(watcher.follow, paths))
+
+    async def _read_if_complete(self, file: _WatchedFile) -> None:
+        tracker, reference, settling = self._tracker, file.reference, file.settling
+        try:
+            state = await tracker.readers.run(reference.name, partial(state_of, reference))
+        except FilesHang:
+            await tracker.read(reference, lambda _: False)  # it fails at once, and notes that
+            return
+        known = tracker.versions.get(reference.name)
+        if not settling.known:
+            settling.known = {reference.path: state}
+        is_complete = settling.look({reference.path: state}, self._clock())
+        is_unread = known is None or known.stamp != state.stamp or bool(known.obstacle)
+        if not is_unread or (settling.is_under_way and not is_complete):
+            return
+        if known is not None and is_same_file(known.stamp, state.stamp):
+            file.rewritten_at.append(self._clock())
+        if not await tracker.read(reference, lambda version: version.stamp == state.stamp and not settling.has_writer):
+            settling.note(reference.path, FileChange.TOUCHED, self._clock())
+
+    async def _wait(self) -> None:
+        now = self._clock()
+        due = (file.settling.due_at for file in self._files.values())
+        poll_at = min((next_time(now, POLL_EVERY_S), *(at for at in due if at is not None and at > now)))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(poll_at - now):
+                await self._noted.wait()

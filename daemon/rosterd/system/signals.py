@@ -1,0 +1,9 @@
+"""The signals by which `rosterd reload` reaches the daemon. Only its own user and root may send them."""
+
+from __future__ import annotations
+
+import signal
+from typing import Final
+
+RELOAD: Final = int(signal.SIGUSR2)
+RELOAD_IF_CHANGED: Final = int(signal.SIGRTMIN)

@@ -1,0 +1,38 @@
+"""`rosterctl reload`, which every balancer carries out: each has its own HAProxy and its own files."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+
+from rosterd_ctl.cluster.settings import localized
+from rosterd_ctl.commands.passthrough import calls
+from rosterd_ctl.commands.session import Session
+from rosterd_ctl.console import print_message
+from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.remote.hosts import Host
+
+FAILED, TOO_OLD = 1, 7
+
+
+def on_each_balancer(session: Session, arguments: Sequence[str]) -> int:
+    """Return the highest exit code. A host that does not respond may have a balancer, so it counts as a failure."""
+    _ = session.balancer  # it says what to do if none runs
+    exit_codes = [_reload(host, arguments) for host in session.hosts if host.settings]
+    for url in session.found.unreached:
+        print_message(f"{url} does not respond: if it has a balancer, that was not reloaded")
+        exit_codes.append(FAILED)
+    return max(exit_codes)
+
+
+def _reload(balancer: Host, arguments: Sequence[str]) -> int:
+    done = calls.captured(balancer, ["reload", *arguments])
+    if "No such command" in done.stderr:
+        print_message(f"{balancer.name}: its balancer is too old for this command: {rosterctl('setup')} upgrades it")
+        return TOO_OLD
+    for line in done.stdout.splitlines():
+        click.echo(f"{balancer.name}: {line}")
+    for line in localized(done.stderr).splitlines():
+        print_message(f"{balancer.name}: {line.removeprefix('rosterd: ')}")
+    return done.returncode

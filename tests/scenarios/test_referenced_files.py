@@ -1,0 +1,303 @@
+"""A list that the template reads: changed, broken, missing, rewritten without pause, and changed unseen."""
+
+import http.client
+import os
+import socket
+import threading
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from testbed.balancer import Balancer, replace
+from tests.support.hanging import ENVIRON, hanging
+
+OLD, NEW, THIRD = "127.0.0.201", "127.0.0.202", "127.0.0.203"
+TEMPLATE = """\
+{%% extends "rosterd:shipped" %%}
+{%% block global %%}
+%s
+{%% endblock %%}
+{%% block frontend %%}
+    http-request deny if { src -f %s }
+{%% endblock %%}
+"""
+
+
+class Site(Balancer):
+    def __init__(self, directory, **reload):
+        super().__init__(directory, {"reload": {"watch_files": True, **reload}})
+        self.lists = directory / "lists"
+        self.lists.mkdir()
+        self.list = self.lists / "blocked.lst"
+        self.list.write_text(f"{OLD}\n")
+        self.set_template()
+
+    def set_template(self, in_global=""):
+        self.edit_template(TEMPLATE % (in_global, self.list))
+
+    def serve(self):
+        self.start()
+        self.wait_served(self.add_web())
+        # HAProxy may have started within a second of the list's creation. Then this reloads, and leaves the minute.
+        assert self.daemon.command("reload", "--if-changed").returncode == 0
+        self.restart_daemon()
+        self.wait_converged()
+
+    def blocks(self, source):
+        connection = http.client.HTTPConnection(self.address, self.haproxy.port, 5, (source, 0))
+        try:
+            connection.request("GET", "/")
+            return connection.getresponse().status == 403
+        finally:
+            connection.close()
+
+    def wait_blocked(self, source, within=30):
+        self.until(lambda: self.blocks(source), f"{source} to be blocked", within)
+        self.wait_converged()
+
+    def changed_file(self, text, *, rejected=False):
+        def find():
+            rows = self.daemon.status()["changed_files"]
+            return [row for row in rows if text in row["reason"] and row["rejected"] == rejected]
+
+        return self.until(find, f"a changed file with {text!r}")[0]
+
+    def wait_no_changed_file(self):
+        self.until(lambda: not self.daemon.status()["changed_files"], "HAProxy to have every file")
+
+    def wait_copy_in_use(self):
+        self.until(lambda: "#copy" in self.haproxy.config.read_text(), "the configuration file to name a copy")
+
+    @property
+    def worker(self):
+        return self.running().pid
+
+
+@pytest.fixture
+def site(tmp_path_factory):
+    with Site(tmp_path_factory.mktemp("b")) as made:
+        yield made
+
+
+@contextmanager
+def rewriting(path, every_s, longest_s=200):
+    """Rewrite a list in place, slowly, with OLD as its last line."""
+    done = threading.Event()
+
+    def rewrite():
+        for number in range(int(longest_s / every_s)):
+            with path.open("w") as file:
+                file.write(f"10.0.{number // 250}.{number % 250}\n")
+                file.flush()
+                done.wait(every_s / 2)
+                file.write(f"{NEW}\n{OLD}\n")
+            if done.wait(every_s / 2):
+                return
+
+    thread = threading.Thread(target=rewrite)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+def test_changed_list_is_loaded_once_a_minute_or_on_request(site):
+    site.serve()
+    with site.traffic():
+        worker = site.worker
+        replace(site.list, f"{OLD}\n")
+        assert site.daemon.command("reload", "--if-changed").returncode == 0
+        assert site.worker == worker
+
+        with site.list.open("w") as file:
+            file.write(f"{NEW}\n")
+            file.flush()
+            site.changed_file("writer")
+            assert site.daemon.command("reload", "--timeout", "1").returncode == 1
+            assert site.worker == worker
+            file.write(f"{OLD}\n")
+        site.wait_blocked(NEW)
+        assert site.blocks(OLD)
+
+        target = site.directory / "elsewhere.lst"
+        target.write_text(f"{THIRD}\n")
+        (site.lists / "link").symlink_to(target)
+        (site.lists / "link").replace(site.list)
+        site.wait_blocked(THIRD)
+
+        replace(target, f"{OLD}\n")
+        site.until(lambda: (site.changed_file("minute")["due_in_s"] or 0) > 5, "the list to wait for the minute")
+        assert str(site.list) in site.daemon.command("status").stdout
+        site.wait_served(site.add_web())
+        assert not site.blocks(OLD)
+        assert site.daemon.command("reload").returncode == 0
+        assert site.daemon.status()["changed_files"] == []
+        site.wait_blocked(OLD)
+
+
+def test_rejected_list_holds_up_no_join_edit_or_restart(site):
+    site.serve()
+    with site.traffic():
+        worker = site.worker
+        replace(site.list, f"{NEW}\r{OLD}\r")
+        site.changed_file("CR", rejected=True)
+        assert site.daemon.command("reload").returncode == 6
+        replace(site.list, f"{NEW}\nnot-an-address\n")
+        assert site.changed_file("not-an-address", rejected=True)["file"] == str(site.list)
+        assert site.daemon.command("status", "--check").returncode == 1
+        refused = site.daemon.command("reload")
+        assert (refused.returncode, "not-an-address" in refused.stderr) == (6, True)
+        site.wait_served(site.add_web())
+        assert site.worker == worker
+
+        site.set_template("    tune.maxaccept 50")
+        site.wait_other_worker(worker)
+        site.wait_converged()
+        assert (site.blocks(OLD), site.blocks(NEW)) == (True, False)
+
+    site.list.unlink()
+    site.daemon.end()
+    site.kill_haproxy()
+    site.daemon.start()
+    site.start_haproxy()
+    site.changed_file("failed to open", rejected=True)
+    assert site.blocks(OLD)
+
+    replace(site.list, f"{NEW}\n")
+    site.wait_blocked(NEW)
+    site.wait_no_changed_file()
+    assert "#copy" not in site.haproxy.config.read_text()
+
+
+def test_changes_while_the_daemon_is_stopped(site):
+    site.serve()
+    worker = site.worker
+    site.daemon.end()
+    replace(site.list, f"{OLD}\n")
+    site.daemon.start()
+    site.wait_ready()
+    assert site.daemon.command("reload", "--if-changed").returncode == 0
+    assert site.worker == worker
+
+    site.daemon.end()
+    replace(site.list, f"{NEW}\n")
+    site.daemon.start()
+    site.wait_blocked(NEW)
+
+    site.daemon.end()
+    site.kill_haproxy()
+    site.list.unlink()
+    site.daemon.start()
+    site.wait_copy_in_use()
+    site.start_haproxy()
+    assert site.blocks(NEW)
+
+
+def test_without_the_key_only_the_command_reloads(tmp_path_factory):
+    with Site(tmp_path_factory.mktemp("b"), watch_files=False) as site:
+        site.serve()
+        replace(site.list, "not-an-address\n")
+        assert site.daemon.command("reload").returncode == 6
+        assert site.daemon.command("status", "--check").returncode == 0
+
+        replace(site.list, f"{NEW}\n")
+        site.wait_served(site.add_web())
+        assert not site.blocks(NEW)
+        assert site.daemon.command("reload", "--if-changed").returncode == 0
+        site.wait_blocked(NEW)
+        worker = site.worker
+        assert site.daemon.command("reload", "--if-changed").returncode == 0
+        assert site.worker == worker
+        assert site.daemon.command("reload").returncode == 0
+        assert site.worker != worker
+
+
+def test_changed_list_ends_no_old_worker(tmp_path_factory):
+    with Site(tmp_path_factory.mktemp("b"), max_old_workers=1, on_worker_limit="end_oldest") as site:
+        site.write_settings({"proxy": {"hard_stop_after_s": 600}})
+        site.serve()
+        with socket.create_connection((site.address, site.haproxy.port)) as client:
+            client.sendall(b"POST /delay HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n")
+            assert site.daemon.command("reload").returncode == 0
+            replace(site.list, f"{NEW}\n")
+            site.changed_file("old workers")
+            site.wait_served(site.add_web())
+            assert not site.blocks(NEW)
+        site.wait_blocked(NEW)
+        assert site.daemon.events("old_worker.ended") == []
+
+
+def test_no_reload_finds_half_of_a_list_that_is_rewritten_in_place(site):
+    site.serve()
+    with site.traffic(), rewriting(site.list, every_s=0.6):
+        site.wait_blocked(NEW)
+        site.changed_file("minute")
+        for _ in range(6):
+            assert site.daemon.command("reload").returncode == 0
+            assert site.blocks(OLD)
+    assert len(list(site.directory.glob("*.copies/*blocked.lst"))) <= 4
+
+
+def test_edit_is_tried_again_when_its_file_appears(site):
+    site.serve()
+    script = site.lists / "start.lua"
+    site.set_template(f"    lua-load {script}")
+    site.daemon.wait_event("config.candidate_rejected")
+    mark = site.daemon.mark()
+    replace(script, "local x = 1\n")
+    site.daemon.wait_event("config.candidate_accepted", mark)
+    site.wait_converged()
+
+    replace(script, "this is no Lua\n")
+    replace(site.list, f"{NEW}\n")
+    site.wait_blocked(NEW)
+    assert site.changed_file("Lua", rejected=True)["file"] == str(script)
+
+
+@pytest.mark.release
+def test_script_that_fails_only_at_the_start_is_rejected(site):
+    script = site.lists / "start.lua"
+    script.write_text("local x = 1\n")
+    site.set_template(f"    lua-load {script}")
+    site.serve()
+    with site.traffic():
+        replace(script, 'if not os.getenv("HAPROXY_MWORKER_REEXEC") then return end\nerror("too late")\n')
+        assert site.changed_file("", rejected=True)["file"] == str(script)
+        site.wait_copy_in_use()
+        replace(site.list, f"{NEW}\n")
+        site.wait_blocked(NEW)
+
+
+@pytest.mark.release
+def test_list_that_hangs_is_rejected(site):
+    site.daemon.environ = ENVIRON
+    site.serve()
+    with site.traffic():
+        with hanging(site.list):
+            site.changed_file("not read within", rejected=True)
+            site.wait_served(site.add_web())
+        site.wait_no_changed_file()
+        os.mkfifo(site.lists / "fifo")
+        (site.lists / "fifo").replace(site.list)
+        site.changed_file("FIFO", rejected=True)
+        site.wait_served(site.add_web())
+        assert site.blocks(OLD)
+
+
+@pytest.mark.release
+def test_list_that_is_rewritten_each_second_reloads_once_a_minute(site):
+    site.serve()
+    mark = site.daemon.mark()
+    with site.traffic(rate=20), rewriting(site.list, every_s=1.0):
+        site.daemon.wait_event("proxy.reloaded", mark)
+        first_at = time.monotonic()
+
+        def has_reloaded_again():
+            assert site.blocks(OLD)
+            return site.daemon.events("proxy.reloaded", mark)[1:]
+
+        site.until(has_reloaded_again, "the second reload", 120)
+        assert time.monotonic() - first_at > 55
