@@ -17,6 +17,7 @@ Places and keys are named by the environment, as compose/Dockerfile sets it. Rul
 - NODE, the name that people know the node by, is the container's host name unless it is given.
 - A container on several networks is a member on the one that leads to SERF_JOIN, or on which it has the name NODE_HOST.
 - The engine hands out addresses anew, so a balancer's stored servers are disabled before HAProxy reads them.
+- A Docker host's balancer has NODE_ADDRESS_NOTE, and follows its host to another address: hosts/balancer_address.py.
 """
 
 from __future__ import annotations
@@ -94,6 +95,7 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     for variable in (*SHARED_KEYS, *OWN_KEYS):
         if environ.get(variable):
             make_or_await_key(Path(environ[variable]), KEY_WITHIN_S)
+    environ = {**environ, **_follow_host(environ)}
     collector = log_collector(environ)
     own = {"NODE": node, "NODE_SPOOL": str(spool), "LOGS_HOST": collector or ""}
     own["LOGS_FORWARD"] = "on" if collector else "off"
@@ -107,6 +109,20 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     elif not environ.get("SERF_ADVERTISE"):
         own["SERF_ADVERTISE"] = address_towards(re.findall(r"[^\s,;]+", environ.get("SERF_JOIN", "")))
     return {**environ, **own}
+
+
+def _follow_host(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables with the address of this balancer's host. Another machine may have the old one by now."""
+    if not environ.get("NODE_ADDRESS_NOTE"):
+        return {}
+    # The image `node` runs this file without its package.
+    from rosterd_node.hosts.balancer_address import follow_agent  # noqa: PLC0415
+    from rosterd_node.hosts.listing import PORTS  # noqa: PLC0415
+    from rosterd_node.serf_agent import is_own  # noqa: PLC0415
+
+    if not is_own(environ["NODE_HOST"]):
+        disable_stored_servers(Path(environ["NODE_STATE"]), PORTS)
+    return follow_agent(environ["NODE_HOST"], Path(environ["NODE_ADDRESS_NOTE"]))
 
 
 def log_collector(environ: Mapping[str, str]) -> str | None:
@@ -152,13 +168,13 @@ def forget_gone(spool: Path) -> None:
                 shutil.rmtree(place)
 
 
-def disable_stored_servers(state: Path) -> None:
+def disable_stored_servers(state: Path, ports: range | None = None) -> None:
     """Rewrite the stored configurations, so that HAProxy listens at once and sends nothing to a stored address."""
     for path in (state / name for name in STORED_CONFIGS):
         if not path.is_file():
             continue
         stored = path.read_text(encoding="utf-8", errors="surrogateescape")
-        if (text := with_servers_disabled(stored)) == stored:
+        if (text := with_servers_disabled(stored, ports)) == stored:
             continue
         with _candidate(path, text) as candidate:
             shutil.copymode(path, candidate)
@@ -170,8 +186,10 @@ def disable_stored_servers(state: Path) -> None:
                 shutil.copyfile(candidate, path)
 
 
-def with_servers_disabled(config: str) -> str:
+def with_servers_disabled(config: str, ports: range | None = None) -> str:
     """Return a configuration in which each server at an IP address is out until rosterd puts it back.
+
+    With `ports`, that holds only for the servers at one of them.
 
     Weight 0 tells rosterd that this is no manual override; a line that is disabled already may be one, and stays. A
     static server looks like a member's, and returns only by a reload, which the changed config hash causes.
@@ -181,7 +199,9 @@ def with_servers_disabled(config: str) -> str:
         content = _COMMENT.sub(r"\1", line).rstrip()
         match content.split():
             case ["server", _, address, *options] if section in ("backend", "listen"):
-                if _IP_ADDRESS.match(address) and "disabled" not in options:
+                port = address.rpartition(":")[2]
+                is_meant = ports is None or (port.isdecimal() and int(port) in ports)
+                if is_meant and _IP_ADDRESS.match(address) and "disabled" not in options:
                     lines[number] = f"{content} weight 0 disabled"
             case [keyword, *_] if keyword in _SECTIONS:
                 section = keyword

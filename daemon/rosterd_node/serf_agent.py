@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
+ADDRESS_POLL_S = 0.5
 EXIT_SETTINGS = 2
 REJOIN = Path(__file__).with_name("rejoin.sh")
 
@@ -252,6 +253,12 @@ def wait_for_service(address: str, port: int) -> bool:
     return False
 
 
+def wait_for_address(address: str) -> None:
+    """Wait until a Docker host has its address. Failed starts would end its balancer, whose status names the cause."""
+    while not is_own(address):
+        time.sleep(ADDRESS_POLL_S)
+
+
 def first_contacts(settings: AgentSettings) -> tuple[str, ...]:
     """Return the nodes to join at the start: the seeds, and with a gossip key the members that the last agent knew."""
     remembered = remembered_members(settings.snapshot)
@@ -281,6 +288,8 @@ def main() -> None:
     except AgentSettingsError as error:
         sys.stderr.write("".join(f"serf agent: {problem}\n" for problem in error.problems))
         sys.exit(EXIT_SETTINGS)
+    if os.environ.get("NODE_ADDRESS_NOTE") and settings.address:
+        wait_for_address(settings.address)
     join = others(first_contacts(settings), own_addresses(settings.address), settings.gossip_port, resolve_host)
     write_private(settings.run / "serf-tags.json", tags)
     write_private(settings.run / "serf.json", agent_config(settings, secrets.token_hex(3), join))

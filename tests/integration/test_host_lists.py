@@ -174,4 +174,6 @@ async def test_returning_host_learns_retired_containers_from_the_hosts_that_resp
     address, server = free_address(), ListServer()
     server.publish({}, retired=["a" * 12])
     async with server.serving(address, PORT, lambda: [OLD]):
-        assert await peer_lists.retired_at([free_address(), address], OLD) == {"a" * 12}
+        lists = await peer_lists.lists_at([free_address(), address], OLD)
+        assert {each: listing.retired_in(body) for each, body in lists.items()} == {address: ("a" * 12,)}
+        assert await peer_lists.lists_at([address], FOREIGN) == {}

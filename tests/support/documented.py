@@ -161,6 +161,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl firewall --on ssh://web1",
         "rosterctl history",
         "rosterctl leave --on ssh://web2",
+        "rosterctl leave --purge --on ssh://staging",
         "rosterctl ready @web2",
         "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.new && mv ~/shop.new ~/shop.sql)",
         "rosterctl deploy --new-data db",

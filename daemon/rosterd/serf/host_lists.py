@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import aiohttp
 import structlog
 
-from rosterd.errors import KeysError
+from rosterd.errors import KeysError, SerfUnreachable
 from rosterd.escaping import escaped
 from rosterd.members.hosts import (
     Host,
@@ -31,6 +31,7 @@ from rosterd.serf.keys import Keyring
 from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
 from rosterd_node.endpoints import join_endpoint
 from rosterd_node.hosts import listing, tls
+from rosterd_node.hosts.address_note import read_note
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -91,7 +92,9 @@ class HostLists:
         self._listener.agent_joins()
 
     def agent_lost(self, error: SerfError) -> None:
-        self._listener.agent_lost(error)
+        """This balancer's Serf agent cannot start while its host lacks its address, so name that as the cause."""
+        note = read_note()
+        self._listener.agent_lost(SerfUnreachable(escaped(note.problem)) if note and note.problem else error)
 
     async def run(self) -> None:
         """Follow the hosts until cancelled."""

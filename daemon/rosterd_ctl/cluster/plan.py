@@ -30,12 +30,13 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SetupStep:
-    """`address` is empty unless the host is to get one that it does not use yet."""
+    """`address` is empty unless the host is to get one that it does not use yet, in place of `old_address`."""
 
     url: str
     action: Action
     has_balancer: bool
     address: str
+    old_address: str = ""
 
     @property
     def host(self) -> str:
@@ -47,6 +48,8 @@ class SetupStep:
             words += ", with a balancer"
         if self.address:
             words += f", at {self.address}"
+        if self.old_address:
+            words += f" instead of {self.old_address}"
         return words
 
 
@@ -77,7 +80,8 @@ def steps_for(
             action, has_balancer = Action.KEEP, member.has_balancer
             if address == member.address:
                 address = ""
-        steps.append(SetupStep(url, action, has_balancer, address))
+        old_address = member.address if member and address not in ("", member.address) else ""
+        steps.append(SetupStep(url, action, has_balancer, address, old_address))
     return sorted(steps, key=_turn)
 
 

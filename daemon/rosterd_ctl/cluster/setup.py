@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from rosterd_ctl.cluster import lock, open_projects, own_images, plan, script, settings, succession
+from rosterd_ctl.cluster.addresses import address_after_setup
 from rosterd_ctl.cluster.own_images import BALANCER_IMAGE, REGISTRAR_IMAGE, Need, Supply
 from rosterd_ctl.cluster.plan import Action, Member, SetupStep
 from rosterd_ctl.console import confirm, print_message
@@ -79,6 +80,12 @@ def _facts_of(host: Host | None) -> Member | None:
     return Member(bool(host.settings), host.address, host.engine.read(AGENT, str(config.KEY)), image_ids)
 
 
+def _moves_among(hosts: Sequence[Host], declared: Mapping[str, str]) -> dict[str, str]:
+    """Return, by URL, the new addresses that hosts report. Raises Refused for a host that cannot be admitted."""
+    addresses = in_parallel(lambda host: address_after_setup(host, declared.get(host.url, "")), hosts)
+    return {host.url: new for host, new in zip(hosts, addresses, strict=True) if new and new != host.address}
+
+
 class _Setup:
     """The survey and the plan of one run. Only `locked` and `apply` change a host."""
 
@@ -87,7 +94,9 @@ class _Setup:
     ) -> None:
         self._local, self._engines, self._projects = local, engines, projects
         self._members, self._found = _survey(engines)
-        self._steps = plan.steps_for(self._found, targets.balancers, targets.addresses)
+        self._declared = targets.addresses
+        self._moves = _moves_among(self._hosts, targets.addresses)
+        self._steps = plan.steps_for(self._found, targets.balancers, {**targets.addresses, **self._moves})
         self._with_balancer = [step for step in self._steps if step.has_balancer]
         self._by_title = {step.host: engines[step.url] for step in self._steps}
         self._successor = next((self._members[step.url] for step in self._steps if step.action is Action.SUCCEED), None)
@@ -173,17 +182,31 @@ class _Setup:
             engine.tag(_SENT[name], name)
             engine.untag(_SENT[name])
         engine.untag(_FOR_LOCK)
-        options = ["--address", step.address] if step.address else []
+        address = step.address or self._declared.get(step.url)
+        options = ["--address", address] if address else []
         if step.action is Action.SUCCEED:
             succession.appoint(self._members[step.url], self._settings_of(step))
         if step.action in (Action.KEEP, Action.SUCCEED):
-            _update(self._members[step.url], options, self._edit)
+            _update(self._members[step.url], [*options, *self._seed_options(step)], self._edit)
         else:
             self._enter(step, options)
         member = member_at(step.url, engine)
         if member is None:
             raise CtlError(f"{step.host} has left the cluster during the setup: run it again")
         self._members[step.url] = member
+
+    def _seed_options(self, step: SetupStep) -> list[str]:
+        """Tell a host that moves where the others are. They may move too, or it may have forgotten them."""
+        moving = [each for each in self._steps if each.old_address]
+        if step.url not in self._moves and not (step in moving and len(moving) > 1):
+            return []
+        addresses = {url: host.address for url, host in self._members.items()}
+        addresses |= {each.url: each.address for each in moving}
+        options = []
+        for url, address in addresses.items():
+            if url != step.url:
+                options += ["--seed", address]
+        return options
 
     def _enter(self, step: SetupStep, options: Sequence[str]) -> None:
         engine = self._engines[step.url]

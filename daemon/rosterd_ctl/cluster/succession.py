@@ -9,6 +9,7 @@ from typing import Final
 from docker.errors import APIError
 
 from rosterd_ctl.cluster import open_projects, settings
+from rosterd_ctl.cluster.addresses import AS_AGENT
 from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
@@ -17,7 +18,6 @@ from rosterd_ctl.remote.engine import WITHOUT_PROXY
 from rosterd_ctl.remote.hosts import AGENT, Host
 from rosterd_node.endpoints import split_endpoint
 
-_AS_AGENT: Final = ("setpriv", "--reuid=900", "--regid=900", "--clear-groups")
 _PRINT_STATUS: Final = (
     "import dataclasses, json; from rosterd_node.hosts.agent_client import status; "
     "print(json.dumps(dataclasses.asdict(status())))"
@@ -42,7 +42,7 @@ def _alive_balancers(host: Host) -> list[str]:
         f"run {rosterctl('up', '--on', host.url or 'default')}, and then this again"
     )
     try:
-        has_failed, output, _ = host.engine.execute(AGENT, [*_AS_AGENT, "python", "-c", _PRINT_STATUS])
+        has_failed, output, _ = host.engine.execute(AGENT, [*AS_AGENT, "python", "-c", _PRINT_STATUS])
     except APIError:
         raise unknown from None
     if has_failed:

@@ -8,4 +8,7 @@ serves the list of them to the balancers (`listing`, `tls`).
 
 compose/rosterd-host starts `lifecycle`, which has the `runner` run the `containers`. `setup` has the steps that need no
 Docker, and `config` is what they store.
+
+`twins` says which of two hosts with one name serves: `admit` numbers them, and `namesakes` is the agent's view.
+`address` is what the agent does without its address, and `balancer_address` has the balancer follow it.
 """

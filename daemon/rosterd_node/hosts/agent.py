@@ -15,24 +15,26 @@ import signal
 import socket
 import sys
 import time
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice, state_handler
-from rosterd_node.agent_settings import keys_of
+from rosterd_node import state_handler
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls
+from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls, twins
+from rosterd_node.hosts.address import await_address, await_change, stored_peers, temporary_problem
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.dead_connections import close_dead_connections
 from rosterd_node.hosts.gossip import MEMBERS_SIGNAL, STATE_SOCKET, Gossip
 from rosterd_node.hosts.inventory import Inventory, Run
 from rosterd_node.hosts.list_server import ListServer
+from rosterd_node.hosts.namesakes import Namesakes
 from rosterd_node.json_log import log
-from rosterd_node.serf_agent import LONGEST_SERVICE_WAIT_S, SERVICE_POLL_S, is_own
+from rosterd_node.serf_agent import LONGEST_SERVICE_WAIT_S, SERVICE_POLL_S
 from rosterd_node.tags import STATES
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 
     from rosterd_node.membership import Member
 
@@ -46,16 +48,24 @@ _RTMGRP_LINK = 1
 
 
 class Agent:
-    def __init__(self, host: HostConfig) -> None:
+    def __init__(self, configured: HostConfig, address: str) -> None:
+        self._own_address = configured.address
+        host, suspended = configured, None
+        if address != configured.address:
+            host = replace(configured, address=address, admission=0)
+            suspended = twins.Admission(configured.admission, configured.address)
         self._host = host
+        self._stored_admissions = config.read_admissions()
+        admission = twins.Admission(host.admission, address)
+        self._namesakes = Namesakes(host.name, admission, self._stored_admissions, suspended)
         # After the loss of the volume, a random start is unlikely to meet the ports that balancers remember.
         new = {"inventory": Inventory(secrets.choice(listing.PORTS)).as_json(), "peers": {}}
         self._stored = config.read_stored(config.INVENTORY) or new
         self._inventory = Inventory.from_json(self._stored["inventory"])
-        self._peers = peers.Peers(self._stored["peers"], time.monotonic())
+        self._peers = peers.Peers(stored_peers(configured, address), time.monotonic())
         self._retired: Sequence[str] = (config.read_stored(config.RETIRED) or {}).get("containers", ())
         self._gossip, self._server = Gossip(host), ListServer()
-        self._keys = keys_of(config.KEYRING.read_text(encoding="utf-8"))
+        self._keys = config.read_keys()
         self._members: Sequence[Member] = ()
         self._joins: dict[str, asyncio.Task[None]] = {}
         self._starting: dict[str, asyncio.Task[None]] = {}
@@ -70,9 +80,10 @@ class Agent:
         self._problems: dict[str, str] = {}
         self._warnings: dict[str, str] = {}  # unlike problems, they do not fail `rosterd-host up`
         self._wake, self._members_changed = asyncio.Event(), asyncio.Event()
+        self._members_read = asyncio.Event()
 
     async def run(self) -> None:
-        """Work until cancelled. Raises HostError if Serf ends."""
+        """Work until cancelled, or until another address is to be used. Raises HostError if Serf ends."""
         asyncio.get_running_loop().add_signal_handler(MEMBERS_SIGNAL, self._members_changed.set)
         async with contextlib.AsyncExitStack() as stack:
             stack.enter_context(_interface_changes(self._wake.set))
@@ -82,26 +93,47 @@ class Agent:
             serf = await stack.enter_async_context(self._gossip.running())
             log("host.started", name=self._host.name, address=self._host.address)
             work = (serf.wait(), self._apply_changes(), self._follow_members(), self._check_at_intervals())
-            tasks = [asyncio.create_task(each) for each in work]
+            address_change = asyncio.create_task(await_change(self._own_address, self._host.address))
+            tasks = [address_change, *map(asyncio.create_task, work), asyncio.create_task(self._follow_admissions())]
             for task in tasks:
                 stack.callback(task.cancel)
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            if address_change in done:
+                log("host.address_changed", "warning", address=self._host.address)
+                return
             exit_code = done.pop().result()
             raise HostError(f"Serf has ended with code {exit_code}: see its lines above")
 
     # --- a pass -------------------------------------------------------------------------------------------------
 
-    async def _learn_retired(self) -> None:
-        """This host's HAProxy starts with the servers that it had, seconds before its daemon reads any list."""
+    async def _catch_up(self) -> None:
+        """Learn whether this host or its containers were replaced while it was down, before any port opens.
+
+        This host's HAProxy starts with the servers that it had, seconds before its daemon reads any list.
+        """
         others = self._peers.addresses(peers.HOST) - {self._host.address}
         own = {container[:12] for container in self._inventory.ports}
-        if not (self._host.settings and others and own):
+        if not (others and own):
             return
-        if retired := own & await peer_lists.retired_at(others, self._keys[0]):
-            self._retire(sorted(retired))
+        retired: set[str] = set()
+        for body in await self._read_lists(others):
+            retired.update(listing.retired_in(body))
+        if self._host.settings and own & retired:
+            self._retire(sorted(own & retired))
+
+    async def _read_lists(self, addresses: Collection[str]) -> list[bytes]:
+        """Return the lists of the hosts that respond, and note the admissions in them."""
+        try:
+            responses = await peer_lists.lists_at(addresses, self._keys[0])
+        except OSError:  # the balancers report a certificate that cannot be made
+            return []
+        lists = {address: body for address, body in responses.items() if body}
+        for address, body in lists.items():
+            self._namesakes.take_list(address, body)
+        return list(lists.values())
 
     async def _apply_changes(self) -> None:
-        await self._learn_retired()
+        await self._catch_up()
         while True:
             self._wake.clear()
             self._inventory.drop_ended({name for _, name in socket.if_nameindex()})
@@ -120,6 +152,8 @@ class Agent:
         publish = partial(self._server.publish, containers, self._roles, stopped=self._stopped)
         balancers = self._peers.addresses(peers.BALANCER) | ({address} if self._host.settings else set())
         forwards = self._inventory.forwards(frozenset(self._retired))
+        if self._namesakes.successor:
+            publish, forwards = partial(self._server.publish, {}), []
         tables = firewall.tables(address, forwards, balancers, self._peers.addresses(peers.HOST))
         if not await self._store():
             return
@@ -137,16 +171,27 @@ class Agent:
             return
         is_alone = not self._host.seeds and self._peers.are_all_at(self._host.address)
         own = map(listing.Problem, (*self._problems.values(), *self._warnings.values()))
-        self._publish_applied(is_alone=is_alone, problems=[*own, *self._refusals], retired=self._retired)
+        is_superseded = self._namesakes.successor is not None
+        self._publish_applied(
+            is_alone=is_alone,
+            problems=[*own, *self._refusals],
+            retired=() if is_superseded else self._retired,  # a copy's containers have the original's ids
+            host=self._host.name,
+            admissions=self._namesakes.known,
+        )
 
     async def _store(self) -> bool:
         """Return whether all ports that are given out are on disk. A full disk holds up no other change."""
         inventory = self._inventory.as_json()
         content: dict[str, Any] = {"inventory": inventory, "peers": dict(self._peers.kinds)}
+        content["address"] = self._host.address
         with self._reported("host.state_unsaved"):
             if content != self._stored:
                 await asyncio.to_thread(config.store, config.INVENTORY, content)
                 self._stored = content
+            if (admissions := self._namesakes.known) != self._stored_admissions:
+                await asyncio.to_thread(config.store, config.ADMISSIONS, {"hosts": admissions})
+                self._stored_admissions = admissions
         return bool(inventory["next_port"] == self._stored["inventory"]["next_port"])
 
     @contextlib.contextmanager
@@ -173,8 +218,21 @@ class Agent:
     def _check_peers(self) -> None:
         refusal = self._server.readers.problem(self._peers.addresses(peers.BALANCER), time.monotonic())
         _note(self._warnings, "host.balancer_refused", refusal)
-        twins = peers.twin_problem(self._members, self._host.name, self._host.address)
-        _note(self._warnings, "host.name_shared", twins)
+        _note(self._warnings, "host.name_shared", self._namesakes.problem())
+        if self._host.address != self._own_address:
+            _note(self._warnings, "host.address_taken", temporary_problem(self._own_address, self._host.address))
+
+    def _read_admission(self) -> None:
+        """Take a new admission or new seeds from `up` or `join`. At another address, they are for the next agent."""
+        with contextlib.suppress(HostError, OSError):  # `leave` has removed the file
+            stored = HostConfig.read()
+            is_new = (stored.admission, stored.seeds) != (self._host.admission, self._host.seeds)
+            if is_new and stored.address == self._host.address:
+                self._host = replace(self._host, admission=stored.admission, seeds=stored.seeds)
+                self._namesakes.own = twins.Admission(stored.admission, self._host.address)
+                self._check_peers()
+                self._members_changed.set()
+                self._wake.set()
 
     async def _check_at_intervals(self) -> None:
         while True:
@@ -182,6 +240,7 @@ class Agent:
             await asyncio.sleep(CHECK_INTERVAL_S)
             self._is_check_due = True
             self._read_keys()
+            self._read_admission()
             self._members_changed.set()
             self._wake.set()
 
@@ -194,9 +253,8 @@ class Agent:
     def _read_keys(self) -> Sequence[str]:
         """Return the gossip keys, and pass the one in use on to the next start of this host's balancer."""
         with contextlib.suppress(OSError, ValueError):  # Serf rewrites the file in place
-            self._keys = keys_of(config.KEYRING.read_text(encoding="utf-8"))
-            if config.KEY.read_text(encoding="utf-8") != self._keys[0]:
-                config.write_durably(config.KEY, self._keys[0])
+            self._keys = config.read_keys()
+            config.pass_on_key(self._keys[0])
         return self._keys
 
     # --- gossip -------------------------------------------------------------------------------------------------
@@ -209,6 +267,8 @@ class Agent:
                 await asyncio.sleep(SERF_POLL_S)
                 continue
             self._peers.see(self._members, time.monotonic())
+            self._namesakes.see(self._members)
+            self._members_read.set()
             self._wake.set()
             self._join_missing()
             own = join_endpoint(self._host.address, config.GOSSIP_PORT)
@@ -218,6 +278,19 @@ class Agent:
             if self._host.settings:
                 await asyncio.gather(*map(close_dead_connections, peers.failed_hosts(self._members)))
             await self._members_changed.wait()
+
+    async def _follow_admissions(self) -> None:
+        """Show this host's admission in gossip, and ask each host that becomes alive which admissions it knows."""
+        own = join_endpoint(self._host.address, config.GOSSIP_PORT)
+        while True:
+            await self._members_read.wait()
+            self._members_read.clear()
+            shown = [twins.number_in(each.tags) for each in self._members if each.endpoint == own and each.is_alive]
+            if self._host.admission not in shown:
+                await self._gossip.show_admission(self._host.admission)
+            if unread := self._namesakes.unread_hosts():
+                await self._read_lists(unread)
+                self._wake.set()
 
     def _join_missing(self) -> None:
         """Join the seeds and peers that are not alive, so that no order of starts and no partition leaves halves."""
@@ -236,6 +309,7 @@ class Agent:
         request = json.loads(message)
         if "retire" in request:
             return self._retire(request["retire"])
+        self._read_admission()
         refused = []
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
@@ -365,15 +439,6 @@ def _interface_changes(changed: Callable[[], None]) -> Iterator[None]:
             loop.remove_reader(kernel)
 
 
-async def _await_address(address: str) -> None:
-    """At boot, Docker may start before the network is up."""
-    if not is_own(address):
-        remedy = f"if it has changed, run `{advice.on_host('up', '--address', 'ADDRESS')}`"
-        log("host.address_missing", "warning", reason=f"waiting until this host has the address {address}; {remedy}")
-    while not is_own(address):  # noqa: ASYNC110  nothing announces a route
-        await asyncio.sleep(0.5)
-
-
 async def _main() -> None:
     task = asyncio.current_task()
     assert task is not None  # noqa: S101  it runs
@@ -381,8 +446,7 @@ async def _main() -> None:
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
     host = HostConfig.read()
     with contextlib.suppress(asyncio.CancelledError):
-        await _await_address(host.address)
-        await Agent(host).run()
+        await Agent(host, await await_address(host)).run()  # after a change of the address, Docker restarts this
 
 
 if __name__ == "__main__":

@@ -6,15 +6,23 @@ import json
 import os
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rosterd_node import advice
+from rosterd_node.agent_settings import keys_of
+from rosterd_node.hosts import twins
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 VOLUME = Path("/var/lib/cluster")
 CONFIG = VOLUME / "host.json"
 INVENTORY = VOLUME / "inventory.json"
 RETIRED = VOLUME / "retired.json"
 """Not a part of the inventory, which a restore removes and an older agent rewrites."""
+ADMISSIONS = VOLUME / "admissions.json"
+"""The latest admission of each host name that the agent has heard of."""
+ADDRESS_NOTE = VOLUME / "address"
 KEYRING = VOLUME / "keyring"
 """Serf keeps it up to date during a rotation."""
 KEY = VOLUME / "encrypt_key"
@@ -44,6 +52,10 @@ class HostConfig:
     settings: str
     ipv6: bool = False
     """Its balancer listens on IPv6 too. Only a new host gets this: an older one may have a firewall for IPv4 alone."""
+    admission: int = 0
+    """The number of its last admission, or 0: see `twins`."""
+    former_address: str = ""
+    """The address that it has lost before it took this one. Containers may still publish ports there."""
 
     @classmethod
     def read(cls) -> HostConfig:
@@ -53,11 +65,32 @@ class HostConfig:
                 f"this host is in no cluster: run `{advice.INIT_HOST}`, or `{advice.on_host('join', 'TOKEN')}`"
             )
         return cls(
-            stored["name"], stored["address"], tuple(stored["seeds"]), stored["settings"], stored.get("ipv6", False)
+            name=stored["name"],
+            address=stored["address"],
+            seeds=tuple(stored["seeds"]),
+            settings=stored["settings"],
+            ipv6=stored.get("ipv6", False),
+            admission=stored.get("admission", 0),
+            former_address=stored.get("former_address", ""),
         )
 
     def write(self) -> None:
         store(CONFIG, asdict(self))
+
+
+def read_keys() -> Sequence[str]:
+    """Return the gossip keys, the one in use first. Raises OSError or ValueError."""
+    return keys_of(KEYRING.read_text(encoding="utf-8"))
+
+
+def pass_on_key(key: str) -> None:
+    """Store the key in use for the next start of this host's balancer."""
+    if KEY.read_text(encoding="utf-8") != key:
+        write_durably(KEY, key)
+
+
+def read_admissions() -> dict[str, twins.Admission]:
+    return twins.parse_admissions((read_stored(ADMISSIONS) or {}).get("hosts"))
 
 
 def read_stored(path: Path) -> dict[str, Any] | None:

@@ -116,6 +116,7 @@ def balancer(image: str, host: config.HostConfig, *, has_ipv6: bool, proxies: It
             f"ROSTERD_OVERRIDES={':'.join(overrides)}",
             f"NODE={host.name}",
             f"NODE_HOST={host.address}",
+            f"NODE_ADDRESS_NOTE={config.ADDRESS_NOTE}",
             f"SERF_GOSSIP_PORT={config.BALANCER_GOSSIP_PORT}",
             f"SERF_JOIN={host.address}:{config.GOSSIP_PORT}",
             f"ROSTERD_SERF__SEEDS={host.address}:{config.GOSSIP_PORT}",

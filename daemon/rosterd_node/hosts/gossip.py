@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from rosterd_node import state_handler
 from rosterd_node.agent_settings import AgentSettings
-from rosterd_node.hosts import config, listing
+from rosterd_node.hosts import config, listing, twins
 from rosterd_node.hosts.programs import output_of
 from rosterd_node.json_log import log
 from rosterd_node.membership import parse_members
@@ -41,9 +41,12 @@ class Gossip:
         self._rpc_auth = secrets.token_hex(16)
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[asyncio.subprocess.Process]:
-        """Run the agent. It leaves at the end, which balancers take for the absence of the host's list, no more."""
-        self._write_files()
+    async def running(self, awaited_address: str = "") -> AsyncIterator[asyncio.subprocess.Process]:
+        """Run the agent. It leaves at the end, which balancers take for the absence of the host's list, no more.
+
+        With an `awaited_address`, the member is no host. It only says that it lacks that address.
+        """
+        self._write_files(awaited_address)
         command = ("serf", "agent", f"-config-file={RUN / 'serf.json'}")
         pipe, to_output = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
         process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=to_output)
@@ -67,7 +70,10 @@ class Gossip:
     async def forget(self, member: Member) -> None:
         await self._call("force-leave", "--", member.name)
 
-    def _write_files(self) -> None:
+    async def show_admission(self, number: int) -> None:
+        await self._call("tags", "-set", f"{twins.ADMISSION}={number}")
+
+    def _write_files(self, awaited_address: str) -> None:
         settings = AgentSettings(
             node=f"{self._host.name}-agent",
             run=RUN,
@@ -87,7 +93,12 @@ class Gossip:
             f"member-join,member-failed=kill -{MEMBERS_SIGNAL.value} {os.getpid()}",
         ]
         tags = {"node": settings.node, "role": ROLE}
-        tags |= {listing.HOST: self._host.name, listing.LIST_PORT: str(config.LIST_PORT)}
+        if awaited_address:
+            tags[twins.AWAITS] = f"{self._host.name}@{awaited_address}"
+            handlers = []
+        else:
+            tags |= {listing.HOST: self._host.name, listing.LIST_PORT: str(config.LIST_PORT)}
+            tags[twins.ADMISSION] = str(self._host.admission)
         own = {"event_handlers": handlers, "log_level": "err"}
         write_private(RUN / "serf-tags.json", tags)
         write_private(RUN / "serf.json", agent_config(settings, secrets.token_hex(3), ()) | own)

@@ -26,11 +26,14 @@ from docker.errors import APIError, DockerException
 
 from rosterd_node import advice, healthy, setups
 from rosterd_node.hosts import config, containers, setup
+from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.containers import AGENT, BALANCER, REGISTRAR
+from rosterd_node.hosts.published_ports import stale_port_problems
 from rosterd_node.hosts.runner import INPUT, Runner
 from rosterd_node.hosts.upgrade import ENGINE_WITHIN_S, NEXT, say
 from rosterd_node.join_token import TokenError
+from rosterd_node.serf_agent import is_own
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -68,8 +71,11 @@ class Lifecycle:
 
     def up(self) -> None:
         self._runner.settle_earlier_upgrade()
+        before = HostConfig.read()
         with _as_rosterd():
-            setup.change(self._options.address, self._options.settings)
+            host = setup.change(self._options.address, self._options.settings, self._options.seed)
+        if host.address != before.address:
+            say(f"{host.name} moves from {before.address} to {host.address}")
         self._start()
 
     def restore(self) -> None:
@@ -123,8 +129,10 @@ class Lifecycle:
                 self._balancer_image(), host, has_ipv6=ipv6 == "on", proxies=self._proxies()
             )
         _remember_rosterctl()
+        if host.settings and self._is_balancer_stranded():
+            self._runner.remove(BALANCER)
         self._runner.start(host, wanted)
-        setup.wait(has_joined=has_joined)
+        setup.wait(has_joined=has_joined, as_agent=_as_rosterd)
         summary = f"{host.name} is in the cluster at {host.address}"
         if host.settings:
             self._await_balancer(host)
@@ -134,8 +142,25 @@ class Lifecycle:
             if state != "running":
                 raise HostError(f"{name} is {state}: see `{advice.own_log(name)}`")
         say(summary)
+        self._warn_of_stale_ports(host)
         if host.settings and ipv6 != "absent":
             self._explain_ipv6()
+
+    def _is_balancer_stranded(self) -> bool:
+        """Return whether the balancer's address is gone. It then has no servers to hand over."""
+        present = self._runner.find(BALANCER)
+        for variable in present["Config"]["Env"] if present else ():
+            name, _, address = variable.partition("=")
+            if name == "NODE_HOST":
+                return not is_own(address) and not is_own(last_used(address))
+        return False
+
+    def _warn_of_stale_ports(self, host: HostConfig) -> None:
+        if not host.former_address or is_own(host.former_address):
+            return
+        inspected = (self._runner.find(each["Id"]) for each in self._runner.api.containers(all=True))
+        for problem in stale_port_problems(filter(None, inspected), host.former_address):
+            say(f"warning: {host.name}: {problem}")
 
     def _balancer_image(self) -> str:
         """A host keeps the name of its image: the default one could be a downgrade. Raises HostError if it is gone."""
@@ -312,6 +337,7 @@ def main() -> int:
     parser.add_argument("command", choices=("init", "join", "up", "restore", "leave", "token", "firewall"))
     for option in ("--name", "--address", "--settings", "--registrar-image", "--balancer-image"):
         parser.add_argument(option, default="")
+    parser.add_argument("--seed", action="append", default=[])
     for flag in ("--balancer", "--no-proxy", "--json"):
         parser.add_argument(flag, action="store_true")
     try:

@@ -17,6 +17,8 @@ from rosterd_node.hosts.readers import Readers
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Iterable
 
+    from rosterd_node.hosts.twins import Admissions
+
 HANDSHAKE_WITHIN_S = 5.0
 EXCHANGE_WITHIN_S = listing.LONG_POLL_S + 10.0
 MAX_REQUEST_BYTES = 8192
@@ -31,7 +33,7 @@ class ListServer:
         self._etag = ""
         self._changed = asyncio.Event()
 
-    def publish(
+    def publish(  # noqa: PLR0913  one for each field
         self,
         containers: listing.Listing,
         roles: Collection[str] | None = None,
@@ -40,8 +42,19 @@ class ListServer:
         problems: Iterable[listing.Problem] = (),
         stopped: Collection[str] | None = None,
         retired: Iterable[str] = (),
+        host: str | None = None,
+        admissions: Admissions | None = None,
     ) -> None:
-        body = listing.encode(containers, roles, is_alone=is_alone, problems=problems, stopped=stopped, retired=retired)
+        body = listing.encode(
+            containers,
+            roles,
+            is_alone=is_alone,
+            problems=problems,
+            stopped=stopped,
+            retired=retired,
+            host=host,
+            admissions=admissions,
+        )
         if body != self._body:
             self._body, self._etag = body, f'"{hashlib.sha256(body).hexdigest()[:32]}"'
             self._changed.set()

@@ -12,6 +12,8 @@ which 0.4.0 would refuse the whole list.
 
 `retired` has the short ids of containers, of any host, that a deploy has replaced or undone and could not remove.
 
+`host` is the host's name, and `admissions` has the latest admission that it knows of each name: see `twins`.
+
 Each run of a container has a name of its own, and the tags of a member. Its ports are those of the host. With the
 `ETag` of the present list in `If-None-Match`, the response waits for a change, or is 304 after `LONG_POLL_S`.
 """
@@ -23,6 +25,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
+from rosterd_node.hosts import twins
 from rosterd_node.sites import further_sites
 from rosterd_node.tags import BALANCER, KEY, NAME, NUMBER, quoted
 
@@ -86,7 +89,7 @@ def port_tags(tags: Mapping[str, str]) -> list[str]:
     return [key for key in tags if key.partition(".")[0] == "port" or key in of_sites]
 
 
-def encode(
+def encode(  # noqa: PLR0913  one for each field
     listing: Listing,
     roles: Collection[str] | None = None,
     *,
@@ -94,6 +97,8 @@ def encode(
     problems: Iterable[Problem] = (),
     stopped: Collection[str] | None = None,
     retired: Iterable[str] = (),
+    host: str | None = None,
+    admissions: twins.Admissions | None = None,
 ) -> bytes:
     own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
     rows = [{"text": _one_line(text), "container": _one_line(name)} for text, name in own_first[:MAX_PROBLEMS]]
@@ -106,6 +111,8 @@ def encode(
         "alone": is_alone,
         "problems": rows,
         "retired": list(retired),
+        "host": host,
+        "admissions": admissions or {},
     }
     return json.dumps(fields, sort_keys=True).encode()
 
@@ -164,6 +171,17 @@ def retired_in(content: bytes) -> tuple[str, ...]:
     if not isinstance(ids, list):
         return ()
     return tuple(filter(SHORT_ID.fullmatch, filter(_is_text, ids[-MAX_RETIRED:])))
+
+
+def host_in(content: bytes) -> str | None:
+    """Return the host's name in a response that `decode` accepts; None before 0.7.0."""
+    name = json.loads(content).get("host")
+    return name if isinstance(name, str) else None
+
+
+def admissions_in(content: bytes) -> twins.Admissions:
+    """Return the admissions of a response that `decode` accepts."""
+    return twins.parse_admissions(json.loads(content).get("admissions"))
 
 
 def with_retired(known: Iterable[str], added: Iterable[str], limit: int = MAX_RETIRED) -> tuple[str, ...]:

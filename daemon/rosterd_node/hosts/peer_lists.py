@@ -1,4 +1,4 @@
-"""Asks other hosts which containers were retired while this one was down."""
+"""Reads the lists of other hosts, which say what was retired and who was admitted while this one was away."""
 
 from __future__ import annotations
 
@@ -16,26 +16,31 @@ WITHIN_S = 3.0
 """A host that is down delays this one's containers for so long."""
 
 
-async def retired_at(addresses: Collection[str], key: str) -> set[str]:
-    """Return the short ids from the lists of those hosts that respond."""
-    retired: set[str] = set()
+async def lists_at(addresses: Collection[str], key: str) -> dict[str, bytes]:
+    """Return the list of each host that proves to have the key. It is empty if the host has sent no valid one.
+
+    Raises OSError if this host cannot ask, which must not look like silence.
+    """
+    lists: dict[str, bytes] = {}
 
     async def ask(address: str, context: SSLContext) -> None:
         with contextlib.suppress(OSError, listing.ListError):
             async with asyncio.timeout(WITHIN_S):
-                body = await _list_of(address, context, tls.server_name(key))
+                reader, writer = await asyncio.open_connection(
+                    address, config.LIST_PORT, ssl=context, server_hostname=tls.server_name(key)
+                )
+                lists[address] = b""
+                body = await _request_list(reader, writer)
             listing.decode(body)
-            retired.update(listing.retired_in(body))
+            lists[address] = body
 
-    with contextlib.suppress(OSError):
-        context = await asyncio.to_thread(tls.client_context, key)
-        await asyncio.gather(*(ask(address, context) for address in addresses))
-    return retired
+    context = await asyncio.to_thread(tls.client_context, key)
+    await asyncio.gather(*(ask(address, context) for address in addresses))
+    return lists
 
 
-async def _list_of(address: str, context: SSLContext, server_name: str) -> bytes:
+async def _request_list(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     """The body is empty unless the status is 200."""
-    reader, writer = await asyncio.open_connection(address, config.LIST_PORT, ssl=context, server_hostname=server_name)
     try:
         writer.write(f"GET {listing.PATH} HTTP/1.0\r\n\r\n".encode())
         response = await reader.readexactly(2 * listing.MAX_BYTES)

@@ -22,13 +22,15 @@ from rosterd_node import advice, join_token
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.container import KEY_BYTES
 from rosterd_node.endpoints import join_endpoint, split_endpoint
-from rosterd_node.hosts import agent_client, config, firewall, readers
+from rosterd_node.hosts import admit, agent_client, config, firewall, readers, twins
+from rosterd_node.hosts.address import peer_addresses
+from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.own_address import IPV6_ADDRESSES, has_outer_ipv6, is_private, outer_addresses, own_address, source_of
 from rosterd_node.serf_agent import is_own
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,39}")
 TOKEN_VALID_S = 24 * 3600
@@ -44,9 +46,8 @@ OPEN_PORTS = f"open the ports {config.GOSSIP_PORT} to {config.LIST_PORT}, TCP an
 
 def init(name: str, address: str, settings: str) -> None:
     """Store the configuration of a new cluster's first host."""
-    _create(
-        HostConfig(name, address, (), settings, ipv6=True), base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
-    )
+    host = HostConfig(name, address, (), settings, ipv6=True, admission=twins.next_number((), time.time()))
+    _create(host, base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode())
 
 
 def join(name: str, address: str, settings: str) -> str:
@@ -87,7 +88,8 @@ def _checked_address(address: str) -> str:
     if not is_usable:
         found = ", ".join(each for each in outer_addresses() if not each.startswith("127.")) or "none"
         problem = f"{address!r} is no IPv4 address of this host's networks" if address else "this host has no network"
-        raise HostError(f"{problem}: give --address with the one at which other hosts reach it; it has {found}")
+        remedy = "give the one at which other hosts reach it, with --address or in x-rosterd.addresses"
+        raise HostError(f"{problem}: {remedy}; it has {found}")
     return address
 
 
@@ -114,14 +116,16 @@ def _is_reachable(seed: str) -> bool:
 def restored(address: str, settings: str) -> None:
     """Fit the files of a backup to this host. It keeps the name and the peers, and gives out other ports."""
     before = HostConfig.read()
-    stored = config.read_stored(config.INVENTORY) or {"peers": {}}
-    others = [peer for peer in stored["peers"] if split_endpoint(peer, 0)[0] != before.address]
+    seeds = tuple(peer_addresses(before))
+    admission = admit.after_restore(before, seeds)
     address = address or (before.address if is_own(before.address) else "")
     config.CONFIG.unlink()
     config.INVENTORY.unlink(missing_ok=True)
-    seeds = tuple(dict.fromkeys(split_endpoint(seed, 0)[0] for seed in (*before.seeds, *others)))
-    key = keys_of(config.KEYRING.read_text(encoding="utf-8"))[0]
-    _create(replace(before, address=address, seeds=seeds, settings=settings), key)
+    config.ADDRESS_NOTE.unlink(missing_ok=True)
+    key = config.read_keys()[0]
+    former_address = "" if is_own(before.address) else before.address
+    host = replace(before, address=address, seeds=seeds, settings=settings)
+    _create(replace(host, admission=admission, former_address=former_address), key)
 
 
 def add_balancer(settings: str) -> None:
@@ -129,18 +133,31 @@ def add_balancer(settings: str) -> None:
     replace(HostConfig.read(), settings=settings).write()
 
 
-def change(address: str, settings: str) -> HostConfig:
-    """Store the address and the folder of the settings, if they are given."""
+def change(address: str, settings: str, seeds: Sequence[str] = ()) -> HostConfig:
+    """Store what is given, and admit the host again if it has another address or was superseded."""
     before = HostConfig.read()
     if settings and not before.settings:
         raise HostError(
             f"this host has no balancer: leave, and join with a token of `{advice.on_host('token', '--balancer')}`"
         )
-    address = _checked_address(address) if address else before.address
-    host = replace(before, address=address, settings=settings or before.settings)
+    host = replace(_admitted(before, address, seeds), settings=settings or before.settings)
     if host != before:
         host.write()
     return host
+
+
+def _admitted(host: HostConfig, address: str, seeds: Sequence[str] = ()) -> HostConfig:
+    for seed in seeds:
+        try:
+            IPv4Address(seed)
+        except ValueError:
+            raise HostError(f"{seed!r} is no IPv4 address: give --seed with that of another host") from None
+    return admit.at_start(host, _checked_address(address) if address else "", seeds)
+
+
+def check(address: str) -> str:
+    """Return the address that `change` would store, or raise its HostError. Nothing is stored."""
+    return _admitted(HostConfig.read(), address).address
 
 
 def _description(host: HostConfig) -> str:
@@ -154,8 +171,13 @@ def ipv6_state(host: HostConfig) -> str:
     return "available" if has_outer_ipv6() else "absent"
 
 
-def wait(*, has_joined: bool) -> None:
-    """Wait until the agent and the registrar work, and after a join until the balancers have reached this host."""
+def wait(
+    *, has_joined: bool, as_agent: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
+) -> None:
+    """Wait until the agent and the registrar work. After a join, admit the host, and wait for the balancers too.
+
+    Within `as_agent`, files get the agent's user.
+    """
     host, give_up_at = HostConfig.read(), time.monotonic() + READY_WITHIN_S
     while reason := _why_not_ready(host, has_joined=has_joined):
         if time.monotonic() > give_up_at:
@@ -163,6 +185,9 @@ def wait(*, has_joined: bool) -> None:
         time.sleep(POLL_S)
     warnings = []
     if has_joined:
+        admitted = admit.after_join(host)
+        with as_agent():
+            admitted.write()
         warnings += _await_balancers()
     status = agent_client.status()
     warnings += status.warnings
@@ -232,6 +257,8 @@ def _missing_member(host: HostConfig, status: agent_client.Status, *, has_joined
 def token(account_key: str = "") -> str:
     """That for a balancer carries the ACME account key."""
     host = HostConfig.read()
+    if (in_use := last_used(host.address)) != host.address:
+        raise HostError(f"this host has {in_use} instead of its address {host.address}: run `{advice.UPDATE_HOST}`")
     seeds = [host.address]
     with contextlib.suppress(OSError):
         seeds += (split_endpoint(endpoint, 0)[0] for _, endpoint in agent_client.status().hosts)
@@ -239,7 +266,7 @@ def token(account_key: str = "") -> str:
         sys.stderr.write(f"warning: {host.address} is public, and requests between hosts are not encrypted\n")
     made = join_token.Token(
         seeds=tuple(dict.fromkeys(seeds))[:MAX_SEEDS],
-        key=keys_of(config.KEYRING.read_text(encoding="utf-8"))[0],
+        key=config.read_keys()[0],
         expires=int(time.time() + TOKEN_VALID_S),
         account_key=account_key,
     )
@@ -265,6 +292,7 @@ def main() -> int:
         "restored": lambda: restored(options.address, options.settings),
         "add_balancer": lambda: add_balancer(options.settings),
         "describe": lambda: _description(change(options.address, options.settings)),
+        "check": lambda: check(options.address),
         "wait": lambda: wait(has_joined=options.joined),
         "token": lambda: token(sys.stdin.read() if options.balancer else "") + "\n",
         "rules": _rules,

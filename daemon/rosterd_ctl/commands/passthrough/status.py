@@ -7,10 +7,12 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 import click
 
+from rosterd_ctl.cluster.addresses import address_problems
 from rosterd_ctl.cluster.settings import localized
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls, verdict
@@ -18,7 +20,7 @@ from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.jobs import in_background
+from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.running import HostState, lock_name
 from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
@@ -79,7 +81,7 @@ def _show_text(done: subprocess.CompletedProcess[str], found: Findings) -> int:
 
 
 def _warn_of(found: Findings) -> None:
-    for problem in found.problems:
+    for problem in (*found.address_problems, *found.problems):
         print_message(f"warning: {problem}")
 
 
@@ -97,6 +99,7 @@ def _read_status(
         try:
             if found.project and not is_surveyed:
                 _survey(session)
+            found = replace(found, address_problems=list(chain(*in_parallel(address_problems, session.hosts))))
             if found.project:
                 found = _with_project(found, session)
         except FAILURES as error:  # the balancer's status is of use without the survey

@@ -22,9 +22,10 @@ class Findings:
     is_down_where_seen: bool = False
     failure_code: int = 0
     """The exit code of an error that has ended the survey."""
+    address_problems: Sequence[str] = ()
 
     def exit_code(self, balancer_code: int) -> int:
-        return max(balancer_code, self.failure_code, int(bool(self.problems)))
+        return max(balancer_code, self.failure_code, int(bool(self.problems or self.address_problems)))
 
     @property
     def is_down(self) -> bool:
@@ -43,7 +44,7 @@ class Findings:
 def format_check(line: str, balancer_code: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
     exit_code = found.exit_code(balancer_code)
-    own = [*found.remarks, *found.problems]
+    own = [*found.remarks, *found.address_problems, *found.problems]
     text = line.strip().removeprefix(f"{_WORDS.get(balancer_code)}: ") or "the balancer has printed no status"
     parts = [*own, f"the balancer: {text}"] if exit_code > balancer_code else [text, *own]
     return check_line(exit_code, "; ".join(parts)), exit_code
@@ -55,6 +56,8 @@ def check_line(exit_code: int, text: str) -> str:
 
 def headline(balancer_headline: str, found: Findings) -> str:
     parts = found.remarks
+    if found.address_problems:
+        parts.append("a host's address has changed")
     if count := len(found.problems):
         parts.append(f"{found.project} has {count} {'problem' if count == 1 else 'problems'}")
     if not parts:
@@ -74,5 +77,6 @@ def as_json(status: str, balancer_code: int, found: Findings) -> str:
         "ok": found.exit_code(balancer_code) == 0,
         "project": project if found.project else None,
         "unreachable_hosts": found.unreachable,
+        "address_problems": found.address_problems,
     }
     return json.dumps(added | json.loads(status), indent=2)
