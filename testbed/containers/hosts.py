@@ -51,6 +51,17 @@ _ENGINE = """
 dockerd {store} --data-root {folder}/data -H unix:///var/run/docker.sock -H unix://{folder}/socket \
     </dev/null >>{folder}/log 2>&1 &
 """
+# The layers of images are those that the folder `layerdb/sha256` names. A container's own layer is copied.
+_COPY = r"""
+cd "$1"
+cp --archive bin etc home rosterctl "$2"
+mkdir "$2/data/overlay2"
+for record in data/image/overlay2/layerdb/sha256/*; do
+    cp --archive --link "data/overlay2/$(cat "$record/cache-id")" "$2/data/overlay2"
+done
+cp --archive --no-clobber data "$2"
+sed --in-place "s|$1/|$2/|g" "$2"/data/containers/*/config.v2.json
+"""
 
 
 class Host:
@@ -59,12 +70,11 @@ class Host:
     def __init__(
         self, folder: Path, network: SharedNetwork, programs: Sequence[Path] = (), *, containerd_store: bool = False
     ) -> None:
-        self.name = folder.name
+        self.name = self.host_name = folder.name
         self.folder = folder
         self.address = network.new_address()
         self.pid = 0  # the first process of its namespaces
         self._network = network
-        self._mac = f"02:00:00:00:01:{int(self.address.rpartition('.')[2]):02x}"  # the same after a reboot
         self._path = ":".join([str(folder / "bin"), *map(str, programs), os.environ["PATH"]])
         self._store = "--feature containerd-snapshotter" if containerd_store else "--storage-driver overlay2"
         self._unshare: subprocess.Popen[bytes] | None = None
@@ -121,7 +131,7 @@ class Host:
     def boot(self) -> None:
         """Start the host with its stored containers, and with no firewall rule or interface of an earlier boot."""
         namespaces = ("--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc")
-        script = _BOOT.format(name=self.name, folder=self.folder)
+        script = _BOOT.format(name=self.host_name, folder=self.folder)
         command = ("unshare", *namespaces, "sh", "-c", script)
         with (self.folder / "log").open("ab") as log:
             self._unshare = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log)
@@ -130,7 +140,8 @@ class Host:
             assert output.readline() == b"booted\n", (self.folder / "log").read_text()
         self.pid = psutil.Process(self._unshare.pid).children()[0].pid
         self._network.connect_process(self.pid, self.address)
-        self.run(f"ip link set eth0 address {self._mac}; ip route add default via {self._network.address}")
+        mac = f"02:00:00:00:01:{int(self.address.rpartition('.')[2]):02x}"  # the same after a reboot
+        self.run(f"ip link set eth0 address {mac}; ip route add default via {self._network.address}")
         self.start_engine()
 
     def kill(self) -> None:
@@ -145,11 +156,27 @@ class Host:
         self._unshare.wait(WITHIN_S)
         self._unshare, self.pid = None, 0
 
-    def reboot(self) -> None:
-        """Shut down gracefully, and boot."""
+    def shut_down(self) -> None:
+        """Stop the containers gracefully, and cut the power."""
         self.stop_engine()
         self.kill()
+
+    def reboot(self) -> None:
+        """Shut down gracefully, and boot."""
+        self.shut_down()
         self.boot()
+
+    def renumber(self) -> None:
+        """Give a host that is off another address."""
+        assert not self.is_on
+        self.address = self._network.new_address()
+
+    def copy_disk(self, original: Host) -> None:
+        """Take the files and the host name of a host that is off. Images are shared, since no engine changes them."""
+        assert not original.is_on
+        self.host_name, self._store = original.host_name, original._store
+        self._path = original._path.replace(str(original.folder), str(self.folder))
+        run("sh", "-ec", _COPY, "sh", str(original.folder), str(self.folder))
 
     def start_engine(self) -> None:
         """Start the engine, and wait until it answers."""

@@ -105,6 +105,14 @@ class Lab:
                 host.docker("tag", old, new)
         return host
 
+    def add_copy(self, name: str, original: Host) -> Host:
+        """Add a host with a copy of the disk of one that is off. It has another address, and is off too."""
+        host = Host(self._folder / name, self._network)
+        self._cleanup.callback(shutil.rmtree, host.folder)
+        self._cleanup.callback(host.remove)
+        host.copy_disk(original)
+        return host
+
     @contextmanager
     def temporary_hosts(self) -> Iterator[None]:
         """Remove the hosts that are added meanwhile, so that their names are free again."""
