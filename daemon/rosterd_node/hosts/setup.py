@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 
 from rosterd_node import advice, join_token
 from rosterd_node.agent_settings import keys_of
-from rosterd_node.container import KEY_BYTES
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.hosts import admit, agent_client, config, firewall, readers, twins
 from rosterd_node.hosts.address import peer_addresses
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,39}")
+KEY_BYTES = 32
 TOKEN_VALID_S = 24 * 3600
 MAX_SEEDS = 3
 READY_WITHIN_S = 30.0
