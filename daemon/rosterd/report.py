@@ -104,6 +104,8 @@ class Report:
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
+    full_disks: tuple[str, ...] = ()
+    """The balancer's folders that are on a full disk."""
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)

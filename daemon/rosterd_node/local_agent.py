@@ -39,10 +39,16 @@ class LocalAgent:
         """Return the agent's own member, whose name is new at each start."""
         members = members or self.members()
         try:
-            name = json.loads((STATE / "serf.json").read_text(encoding="utf-8"))["node_name"]
+            name = self._own_name()
             return next(member for member in members if member.name == name)
         except (OSError, ValueError, KeyError, TypeError, StopIteration):
             raise AgentError("the agent has not started yet: `journalctl -u rosterd-agent` says why") from None
+
+    def _own_name(self) -> str:
+        try:
+            return str(json.loads((STATE / "serf.json").read_text(encoding="utf-8"))["node_name"])
+        except FileNotFoundError:  # the agent has started on a full disk
+            return str(json.loads(self._serf("info", "-format=json"))["agent"]["name"])
 
     def change_tags(self, changes: Mapping[str, str | None]) -> None:
         """Set tags, and delete those whose value is None. The agent keeps them over a restart.

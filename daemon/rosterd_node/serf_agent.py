@@ -15,12 +15,14 @@ The variables are those of agent_settings.py. Rules:
   a warning: a node that has run before must come back, also after an upgrade.
 - A node with a service can be drained: its agent answers the query of state_handler.py. Others have no handler, and so
   none that could hold their agent up.
+- The agent starts on a full disk too: a file that finds no room is kept in memory.
 - Secrets are in files of mode 0600, never on a command line.
 - A supervisor that stands still does not block the agent: a relay is between the two (log_relay.py).
 """
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import secrets
@@ -237,6 +239,36 @@ def write_private(path: Path, content: object) -> None:
     candidate.replace(path)
 
 
+def write_agent_files(run: Path, config: Mapping[str, object], tags: Mapping[str, str]) -> Path:
+    """Write the tags and the configuration, and return the path from which Serf reads the latter."""
+    tags_file, config_file = run / "serf-tags.json", run / "serf.json"
+    if not _has_content(tags_file, tags):  # on a full disk, the file that is there still keeps a later drain
+        tags_file = _write_or_keep_in_memory(tags_file, tags)
+    config_file.unlink(missing_ok=True)  # it has the name of the last agent
+    return _write_or_keep_in_memory(config_file, {**config, "tags_file": str(tags_file)})
+
+
+def _has_content(path: Path, content: object) -> bool:
+    try:
+        return bool(json.loads(path.read_text(encoding="utf-8")) == content)
+    except (OSError, ValueError):
+        return False
+
+
+def _write_or_keep_in_memory(path: Path, content: object) -> Path:
+    """Write JSON, and return its path. On a full disk that is a file in memory, which Serf inherits."""
+    try:
+        write_private(path, content)
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        sys.stderr.write(f"serf agent: the disk is full, so {path} is kept in memory until the agent's next start\n")
+        descriptor = os.memfd_create(path.name, flags=0)
+        os.write(descriptor, json.dumps(content).encode())
+        return Path(f"/proc/self/fd/{descriptor}")
+    return path
+
+
 def wait_for_service(address: str, port: int) -> bool:
     """Wait until a program listens there, for 10 s at most, so that a node joins when it can answer.
 
@@ -291,13 +323,12 @@ def main() -> None:
     if os.environ.get("NODE_ADDRESS_NOTE") and settings.address:
         wait_for_address(settings.address)
     join = others(first_contacts(settings), own_addresses(settings.address), settings.gossip_port, resolve_host)
-    write_private(settings.run / "serf-tags.json", tags)
-    write_private(settings.run / "serf.json", agent_config(settings, secrets.token_hex(3), join))
+    config_file = write_agent_files(settings.run, agent_config(settings, secrets.token_hex(3), join), tags)
     if settings.port is not None:
         wait_for_service(settings.address or "127.0.0.1", settings.port)
     start_rejoining(settings)
     log_relay.start()
-    os.execv(serf, [serf, "agent", f"-config-file={settings.run / 'serf.json'}"])  # noqa: S606  replaces this process by the agent
+    os.execv(serf, [serf, "agent", f"-config-file={config_file}"])  # noqa: S606  replaces this process by the agent
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ SIGTERM it writes the datagrams that have arrived, and ends.
 
 from __future__ import annotations
 
+import contextlib
 import re
 import select
 import signal
@@ -69,11 +70,11 @@ def _datagrams(receiver: socket.socket, end: socket.socket) -> Iterator[bytes]:
 
 
 def _write_until_large(datagrams: Iterator[bytes], file: Path) -> bool:
-    """Write a line for each datagram; return False after the last one."""
-    with file.open("a", encoding="utf-8") as log:
+    """Write a line for each datagram; return False after the last one. A line that finds no room is lost."""
+    with file.open("ab", buffering=0) as log:
         for datagram in datagrams:
-            log.write(line_of(datagram, datetime.now(UTC)))
-            log.flush()
+            with contextlib.suppress(OSError):
+                log.write(line_of(datagram, datetime.now(UTC)).encode())
             if log.tell() >= LARGEST_FILE:
                 return True
     return False

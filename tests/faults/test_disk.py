@@ -4,16 +4,48 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
+import signal
 import subprocess
+import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from compose import HOME
+from demo.local.cluster import Kind
+from demo.local.processes import signal_process
+from demo.traffic.client import get_object
+from demo.traffic.load import LoadPlan, failures
+from demo.waiting import ask_until
+from rosterd.api.problems import DISK_FULL, severity_of, troubles_of
 from testbed.balancer import Balancer
+from testbed.load import PATIENT_S, load_in_a_task
+from testbed.polling import until
+from tests.support.answering import answering
+from tests.support.supervised_cluster import supervised_cluster
 
 SIZE = "256k"
+WITHIN_S = 120.0
+
+WRITER_UNDER_SUPERVISORD = """
+[supervisord]
+nodaemon=true
+[unix_http_server]
+file=%(ENV_NODE_RUN)s/supervisor.sock
+[rpcinterface:supervisor]
+supervisor.rpcinterface_factory=supervisor.rpcinterface:make_main_rpcinterface
+[eventlistener:fatal]
+command=/bin/sh %(ENV_NODE_HOME)s/daemon/rosterd_node/fatal.sh
+events=PROCESS_STATE_BACKOFF,PROCESS_STATE_FATAL
+[program:writer]
+command=/bin/sh -c 'echo started >"$NODE_RUN/written" && exec sleep 600'
+startsecs=600
+startretries=0
+"""
 
 
 @pytest.fixture
@@ -111,6 +143,63 @@ def test_daemon_works_although_its_log_is_on_a_full_disk(tmp_path: Path, disk: P
             second = balancer.add_web()
             balancer.wait_served(first, second)
         assert balancer.daemon.log == ""
+
+
+async def test_programs_beside_haproxy_start_again_on_a_full_disk(
+    tmp_path_factory: pytest.TempPathFactory, disk: Path, request: pytest.FixtureRequest
+) -> None:
+    """No request fails, a node joins meanwhile, and the status names the disk until there is room."""
+    with supervised_cluster(tmp_path_factory.mktemp("c")) as cluster:
+        balancer = cluster.register(Kind.BALANCER, "balancer")
+        mount("-o", "remount,size=2m", str(disk))
+        shutil.copytree(balancer.directory, disk, dirs_exist_ok=True)
+        mount("--bind", str(disk), str(balancer.directory))
+        request.addfinalizer(partial(subprocess.run, ["umount", "--lazy", balancer.directory], check=True))
+        cluster.start(balancer)
+        webs = [cluster.add_web()]
+
+        async def all_answer() -> bool:
+            return await answering(balancer.address, cluster.ports.http, 8) == {web.address for web in webs}
+
+        async def verdict_is(severity: int, *, names_disk: bool) -> bool:
+            if not (status := await get_object(balancer.address, cluster.ports.admin, "/v1/status", 10.0)):
+                return False
+            kinds = {trouble.kind for trouble in troubles_of(status)}
+            return (severity_of(status), DISK_FULL in kinds) == (severity, names_disk)
+
+        await ask_until(all_answer, WITHIN_S, "the first node to answer")
+        pids = (await cluster.supervisorctl(balancer, "pid", "serf", "rosterd", "syslog")).stdout.split()
+        assert len(pids) == 3
+        async with load_in_a_task(LoadPlan(balancer.address, cluster.ports.http, timeout_s=PATIENT_S)) as load:
+            os.link(disk / "serf.json", disk / "kept")  # otherwise the next agent would get the room of this file
+            filler = fill(disk)
+            for pid in pids:
+                signal_process(int(pid), signal.SIGKILL)
+            webs.append(cluster.add_web())
+            await ask_until(all_answer, WITHIN_S, "the second node to answer")
+            assert not (disk / "serf.json").exists()
+            await ask_until(partial(verdict_is, 2, names_disk=True), WITHIN_S, "the disk and the unwritten file")
+            filler.unlink()
+            await ask_until(partial(verdict_is, 0, names_disk=False), WITHIN_S, "the end of the warning")
+        assert failures(load.samples, 0.0, float("inf")) == ()
+        assert (balancer.logs / "supervisord.log").read_text().count("spawned: 'syslog'") <= 2
+
+
+def test_program_that_needs_room_does_not_end_its_container(tmp_path: Path, disk: Path) -> None:
+    """Supervisord gives up on it, and the listener has it tried again until it runs."""
+    (tmp_path / "supervisord.conf").write_text(WRITER_UNDER_SUPERVISORD)
+    filler, log, written = fill(disk), tmp_path / "supervisord.log", disk / "written"
+    environ = {"NODE_RUN": str(disk), "NODE_HOME": str(HOME), "NODE_PYTHON": sys.executable}
+    environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    command = ["supervisord", "--configuration=supervisord.conf"]
+    with subprocess.Popen(command, cwd=tmp_path, env=os.environ | environ, stdout=subprocess.DEVNULL) as supervisord:
+        try:
+            until(lambda: log.exists() and log.read_text().count("gave up: writer") >= 2, "a further try", WITHIN_S)
+            filler.unlink()
+            until(lambda: written.read_text() == "started\n", "the program to run", WITHIN_S)
+            assert supervisord.poll() is None
+        finally:
+            supervisord.terminate()
 
 
 def test_daemon_works_without_its_state_directory(tmp_path: Path) -> None:

@@ -64,9 +64,18 @@ def declaration_errors_answer(report: Report) -> list[schema.DeclarationError]:
 
 
 def host_problems_answer(report: Report) -> list[schema.HostProblem]:
-    of_hosts_first = sorted(report.host_problems, key=lambda each: bool(each.container))
+    problems = [each for each in report.host_problems if not each.crashes]
+    of_hosts_first = sorted(problems, key=lambda each: bool(each.container))
     return [
         {"host": each.host, "container": each.container, "reason": each.text} for each in of_hosts_first[:MAX_ERRORS]
+    ]
+
+
+def crashing_answer(report: Report) -> list[schema.Crashing]:
+    crashing = [each for each in report.host_problems if each.crashes]
+    return [
+        {"host": each.host, "container": each.container, "crashes": each.crashes, "reason": each.text}
+        for each in crashing[:MAX_ERRORS]
     ]
 
 

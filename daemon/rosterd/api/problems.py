@@ -43,14 +43,14 @@ AGENT, HAPROXY, NOT_READY, NOT_SERVING = "Serf agent", "HAProxy", "not ready", "
 GUARD, GUARD_OVERRIDDEN = "isolation guard", "guard overridden"
 EDIT_REJECTED, ACTION_FAILED, NOT_APPLIED = "edit rejected", "apply failed", "not applied"
 CERTIFICATE, OPEN, STRAY_STATE, FALLBACK = "certificate", "open gossip", "state ignored", "fallback"
-ACME = "ACME"
+ACME, DISK_FULL = "ACME", "disk full"
 SPILLED, CHECKS_IGNORED, EJECTED = "spillover", "panic mode", "ejected"
 DISPLACED, BARRED, FULL, DAMPED, QUARANTINED = "displaced", "barred", "full", "damped", "quarantined"
 ROLLED_BACK, RULES_DIFFER, UNFINISHED = "rolled back", "rules differ", "unfinished deploy"
 DOWN, KEPT, MANUAL_STATE, DEGRADED = "down", "kept", "manual override", "degraded"
 DECLARATION, UNUSED_TAG, REMOVED = "declaration", "unused tag", "removed"
 FILE_REJECTED, FILE_WAITS = "file rejected", "file waits"
-HOST, REFUSED, MISSING = "host", "refused", "missing"
+HOST, REFUSED, MISSING, CRASHING = "host", "refused", "missing", "crashing"
 
 OPEN_GOSSIP = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
@@ -92,7 +92,9 @@ def _of_balancer(status: Json) -> Iterator[Trouble]:
     agent, proxy, overridden = status["agent"], status["haproxy"], status.get("guard_overridden")
     rejected = status["blueprint"]["error"]
     is_connected = agent["reachable"] and proxy["reachable"]
+    full = ", ".join(status.get("full_disks", ()))
     urgent = (
+        (DISK_FULL, full and f"this balancer has no room in {full}: free some space"),
         (AGENT, not agent["reachable"] and f"unreachable, using the last known members: {agent['error']}"),
         (HAPROXY, not proxy["reachable"] and f"unreachable: {proxy['error']}"),
         (NOT_READY, is_connected and not status["ready"] and "the initial configuration has not been applied yet"),
@@ -123,6 +125,8 @@ def _of_hosts(status: Json) -> Iterator[Trouble]:
             yield Trouble(REFUSED, f"{row['container']}@{row['host']}: {row['reason']}", urgent=True)
         else:
             yield Trouble(HOST, f"{row['host']}: {row['reason']}", urgent=True)
+    for row in status.get("crashing", ()):
+        yield Trouble(CRASHING, f"{row['host']}: {row['reason']}", urgent=True)
 
 
 def _of_missing_nodes(status: Json) -> Iterator[Trouble]:
@@ -293,8 +297,22 @@ def health_of(status: Json) -> Headline:
     ):
         if found := list(filter(applies, services)):
             return Headline(many.format(len(found)) if found[1:] else one.format(found[0]["name"], **found[0]), mood)
+    return _by_machines(status) or _by_sites(status)
+
+
+def _by_machines(status: Json) -> Headline | None:
+    if status.get("full_disks"):
+        return Headline("the disk is full", Mood.WARN)
     if problems := status.get("host_problems"):
         return _by_hosts(problems)
+    if crashing := status.get("crashing"):
+        if len(crashing) > 1:
+            return Headline(f"{len(crashing)} containers keep crashing", Mood.WARN)
+        return Headline(f"{crashing[0]['container']} keeps crashing", Mood.WARN)
+    return None
+
+
+def _by_sites(status: Json) -> Headline:
     if refused := status.get("declaration_errors"):
         return Headline(f"{counted(len(refused), 'declaration')} refused", Mood.WARN)
     if _lacks_certificate(status):
@@ -431,6 +449,8 @@ REMEDIES: Mapping[str, Remedy] = {
     DECLARATION: Remedy("a-declaration-is-refused", _EXPLAIN),
     HOST: Remedy("a-host-has-a-problem", None),
     MISSING: Remedy("a-node-is-missing", _EXPLAIN),
+    DISK_FULL: Remedy("the-disk-is-full", None),
+    CRASHING: Remedy("a-container-keeps-crashing", None),
     REFUSED: Remedy("a-container-is-refused", None),
     UNUSED_TAG: Remedy("a-declaration-is-refused", _EXPLAIN),
     STRAY_STATE: Remedy("a-drain-or-ready-command-fails", _EXPLAIN),

@@ -315,6 +315,19 @@ class RequestedReloads(TypedDict):
     """What a request without an outcome waits for."""
 
 
+class Crashing(TypedDict):
+    """A container that has crashed at least three times, and has not run steadily for ten minutes since."""
+
+    host: str
+    """The name of its Docker host."""
+    container: str
+    """The name of the container."""
+    crashes: int
+    """Its crashes since it last ran steadily."""
+    reason: str
+    """The same in words, with the command that shows its log."""
+
+
 class DeclarationError(TypedDict):
     """What some members declare, and do not get."""
 
@@ -966,6 +979,10 @@ class Status(TypedDict):
     """What is wrong on the Docker hosts; at most 100."""
     missing_nodes: list[MissingNode]
     """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
+    crashing: list[Crashing]
+    """The sites, workers and databases on Docker hosts that keep crashing; at most 100."""
+    full_disks: list[str]
+    """The folders of this balancer whose disk has no space or no inodes left."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

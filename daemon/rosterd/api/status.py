@@ -12,6 +12,7 @@ from rosterd.api import schema
 from rosterd.api.acme import acme_answer
 from rosterd.api.exclusions import (
     barred_answer,
+    crashing_answer,
     damped_answer,
     declaration_errors_answer,
     displaced_answer,
@@ -490,6 +491,8 @@ def status_frame(
         "declaration_errors": declaration_errors_answer(report),
         "host_problems": host_problems_answer(report),
         "missing_nodes": [_missing_node(each) for each in report.missing_nodes],
+        "crashing": crashing_answer(report),
+        "full_disks": list(report.full_disks),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),
         "unused_tags": unused_tags_answer(report),

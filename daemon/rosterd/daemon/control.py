@@ -9,6 +9,7 @@ from functools import partial
 
 from rosterd import __version__
 from rosterd.certificates.provider import CertificateProvider
+from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.reconcile.watches.counter_feed import CounterFeed
@@ -24,17 +25,19 @@ class Control:
     reconciler: Reconciler
     steering: SteeringController
     certificates: CertificateProvider
+    disks: DiskWatch
     feed: CounterFeed
     clock: Callable[[], float]
 
     @property
     def watchers(self) -> tuple[Part, ...]:
-        """The tasks that run beside the loop and wake it. Each runs until it is cancelled."""
+        """The tasks that run beside the loop, and follow its inputs. Each runs until it is cancelled."""
         return (
             *self.reconciler.watchers,
             partial(self.certificates.keeper.run, partial(self.reconciler.wake, "file")),
             self.certificates.acme.run,
             self.certificates.acme.run_checks,
+            self.disks.run,
             partial(self.feed.serve, self.steering.canaries),
             partial(self.feed.serve, self.steering.deploys),
         )
@@ -69,6 +72,7 @@ class Control:
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
+            full_disks=tuple(map(str, self.disks.full)),
             limits=settings.policy,
             agent_since=agent.reachability.since,
             agent_error=agent.reachability.error,

@@ -27,6 +27,7 @@ from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.control import Control
+from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.errors import ProxyError, SettingsError
@@ -147,7 +148,8 @@ def build_control(deps: Dependencies) -> Control:
     steering = SteeringController(deps.edits.rollout, state, feed, loop)
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
-    control: Control = Control(reconciler, steering, certificates, feed, deps.clock)
+    disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
+    control: Control = Control(reconciler, steering, certificates, disks, feed, deps.clock)
     return control
 
 

@@ -221,7 +221,7 @@ def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterato
             yield HostProblem(host.name, twins.superseded_problem(str(host.address), superseded[host.key].address))
         elif host.is_alive and host.key in lists:
             for problem in lists[host.key].problems:
-                yield HostProblem(host.name, problem.text, problem.container)
+                yield HostProblem(host.name, problem.text, problem.container, problem.crashes)
             for run, tags in lists[host.key].running.items():
                 if RETIRED in tags:
                     yield HostProblem(host.name, WHY_RETIRED, tags.get("node", run))

@@ -40,6 +40,8 @@ class HostProblem(NamedTuple):
     host: str
     text: str
     container: str = ""
+    crashes: int = 0
+    """How often the container has crashed, if that is the problem."""
 
 
 class MissingNode(NamedTuple):

@@ -34,6 +34,7 @@ from rosterd_ctl.remote.running import (
     parse_container,
 )
 from rosterd_node.hosts import config
+from rosterd_node.hosts.containers import USER_ID
 from rosterd_node.lock import swap
 
 AGENT: Final = "rosterd-agent"
@@ -196,11 +197,24 @@ def connect_all(urls: Sequence[str], stack: contextlib.ExitStack) -> dict[str, E
 def member_at(url: str, engine: Engine) -> Host | None:
     """Return the host behind an engine, or None if it is in no cluster."""
     agent = engine.container(AGENT)
-    stored = agent and engine.read(AGENT, str(config.CONFIG))
+    stored = agent and _read_host_config(engine, is_agent_running=agent["State"]["Running"])
     if not agent or not stored:
         return None
     fields = json.loads(stored)
     return Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
+
+
+def _read_host_config(engine: Engine, *, is_agent_running: bool) -> bytes | None:
+    """Return the agent's file. On a full disk the engine cannot copy a file, but it can still run a command."""
+    try:
+        return engine.read(AGENT, str(config.CONFIG))
+    except APIError:
+        if is_agent_running:
+            as_owner = ["setpriv", f"--reuid={USER_ID}"]  # root has no capability there to read another user's file
+            exit_code, output, _ = engine.execute(AGENT, [*as_owner, "cat", str(config.CONFIG)])
+            if exit_code == 0:
+                return output.encode()
+        raise
 
 
 def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:

@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import state_handler
+from rosterd_node import advice, disk, state_handler
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls, twins
 from rosterd_node.hosts.address import await_address, await_change, stored_peers, temporary_problem
@@ -40,9 +40,13 @@ if TYPE_CHECKING:
 
 CHECK_INTERVAL_S = 5.0
 """Interval at which the rules, the members and the key are checked without a sign of a change."""
+REPORT_WITHIN_S = 60.0
+"""The registrar reports every two seconds."""
 SERF_POLL_S = 0.1
 MAX_JOINS = 8
 MAX_MESSAGE_BYTES = 16 * listing.MAX_BYTES
+
+DISK_FULL = "Docker's disk is full, so a container that ends may not start again: free some space"
 
 _RTMGRP_LINK = 1
 
@@ -71,9 +75,9 @@ class Agent:
         self._starting: dict[str, asyncio.Task[None]] = {}
         self._roles: list[str] | None = None
         self._stopped: list[str] | None = None
-        self._refusals: list[listing.Problem] = []
+        self._container_problems: list[listing.Problem] = []
         self._publish_applied: Callable[..., None] | None = None
-        self._has_report = False
+        self._has_report, self._reported_at = False, time.monotonic()
         self._tables, self._docker_rules = firewall.Tables(), firewall.DockerRules()
         self._is_check_due = True
         self._has_exception = False
@@ -92,7 +96,8 @@ class Agent:
                 await asyncio.start_unix_server(_one_message(respond), path, limit=MAX_MESSAGE_BYTES)
             serf = await stack.enter_async_context(self._gossip.running())
             log("host.started", name=self._host.name, address=self._host.address)
-            work = (serf.wait(), self._apply_changes(), self._follow_members(), self._check_at_intervals())
+            serf_ended = self._gossip.wait(serf)
+            work = (serf_ended, self._apply_changes(), self._follow_members(), self._check_at_intervals())
             address_change = asyncio.create_task(await_change(self._own_address, self._host.address))
             tasks = [address_change, *map(asyncio.create_task, work), asyncio.create_task(self._follow_admissions())]
             for task in tasks:
@@ -143,6 +148,7 @@ class Agent:
                     self._publish()  # a new container does not wait for the check
                     await self._check_firewall()
             self._check_peers()
+            self._check_machine()
             self._publish()
             await self._wake.wait()
 
@@ -174,7 +180,7 @@ class Agent:
         is_superseded = self._namesakes.successor is not None
         self._publish_applied(
             is_alone=is_alone,
-            problems=[*own, *self._refusals],
+            problems=[*own, *self._container_problems],
             retired=() if is_superseded else self._retired,  # a copy's containers have the original's ids
             host=self._host.name,
             admissions=self._namesakes.known,
@@ -233,6 +239,13 @@ class Agent:
                 self._check_peers()
                 self._members_changed.set()
                 self._wake.set()
+
+    def _check_machine(self) -> None:
+        """Warn of a full disk, and of a registrar that Docker has failed to restart, as it does on such a disk."""
+        _note(self._warnings, "host.disk_full", DISK_FULL if disk.is_full(config.VOLUME) else "")
+        is_silent = time.monotonic() > self._reported_at + REPORT_WITHIN_S
+        text = f"its registrar is silent, so no new container is listed: run `{advice.UPDATE_HOST}`"
+        _note(self._warnings, "host.registrar_silent", text if is_silent else "")
 
     async def _check_at_intervals(self) -> None:
         while True:
@@ -313,9 +326,10 @@ class Agent:
         refused = []
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
-            self._has_report = True
+            self._has_report, self._reported_at = True, time.monotonic()
             self._roles, self._stopped = request.get("roles"), request.get("stopped")
-            self._refusals = [listing.Problem(*each) for each in request.get("problems", ())]
+            reported = (*request.get("problems", ()), *request.get("crashing", ()))
+            self._container_problems = [listing.Problem(*each) for each in reported]
             known = set(self._inventory.runs)
             refused = self._inventory.take_report(runs, request["containers"], self._is_free)
             for name in self._inventory.runs.keys() - known:

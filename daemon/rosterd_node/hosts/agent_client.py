@@ -11,7 +11,7 @@ from rosterd_node.hosts import config
 from rosterd_node.state_handler import OK
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rosterd_node.hosts.inventory import Run
     from rosterd_node.hosts.listing import Problem
@@ -49,11 +49,14 @@ def report(
     runs: Iterable[Run],
     containers: Mapping[str, bool],
     roles: list[str] | None = None,
-    problems: Iterable[Problem] = (),
+    problems: Sequence[Problem] = (),
     stopped: list[str] | None = None,
 ) -> Status:
     """Report the labelled containers that run, by id whether each container runs, and the roles that are meant to."""
-    fields = {"containers": containers, "roles": roles, "stopped": stopped, "problems": list(problems)}
+    # An older agent rejects a problem with a count, and ignores a field that is new.
+    refusals = [(each.text, each.container) for each in problems if not each.crashes]
+    crashing = [each for each in problems if each.crashes]
+    fields = {"containers": containers, "roles": roles, "stopped": stopped, "problems": refusals, "crashing": crashing}
     return _exchange({"runs": list(map(asdict, runs)), **fields})
 
 

@@ -11,7 +11,7 @@ import signal
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rosterd_node import state_handler
+from rosterd_node import disk, state_handler
 from rosterd_node.agent_settings import AgentSettings
 from rosterd_node.hosts import config, listing, twins
 from rosterd_node.hosts.programs import output_of
@@ -33,6 +33,7 @@ MEMBERS_SIGNAL = signal.SIGUSR1
 ROLE = "registrar"
 LEAVE_WITHIN_S = 5.0
 LAST_LINES_WITHIN_S = 1.0
+RESTART_S = 1.0
 
 
 class Gossip:
@@ -58,6 +59,19 @@ class Gossip:
                 process.terminate()
                 await asyncio.wait_for(process.wait(), LEAVE_WITHIN_S)
             await asyncio.wait([relay], timeout=LAST_LINES_WITHIN_S)
+
+    async def wait(self, first: asyncio.subprocess.Process) -> int:
+        """Wait until the agent has ended for good, and return its exit code.
+
+        On a full disk it is started again here, since Docker may fail to restart this container, and then gives up.
+        """
+        exit_code = await first.wait()
+        while disk.is_full(config.VOLUME):
+            log("serf.logged", "error", message=f"Serf has ended with code {exit_code}; starting it again")
+            await asyncio.sleep(RESTART_S)
+            async with self.running() as process:
+                exit_code = await process.wait()
+        return exit_code
 
     async def members(self) -> list[Member]:
         """Return the members; none while the agent does not respond."""

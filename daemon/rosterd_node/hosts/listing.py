@@ -72,6 +72,8 @@ class Problem(NamedTuple):
 
     text: str
     container: str = ""
+    crashes: int = 0
+    """How often the container has crashed, if that is the problem. Otherwise the host refuses the container."""
 
 
 class ListError(ValueError):
@@ -101,7 +103,7 @@ def encode(  # noqa: PLR0913  one for each field
     admissions: twins.Admissions | None = None,
 ) -> bytes:
     own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
-    rows = [{"text": _one_line(text), "container": _one_line(name)} for text, name in own_first[:MAX_PROBLEMS]]
+    rows = [_problem_row(problem) for problem in own_first[:MAX_PROBLEMS]]
     large = {name: tags for name, tags in listing.items() if any(len(value) > MAX_TEXT for value in tags.values())}
     fields = {
         "containers": {name: tags for name, tags in listing.items() if name not in large},
@@ -115,6 +117,14 @@ def encode(  # noqa: PLR0913  one for each field
         "admissions": admissions or {},
     }
     return json.dumps(fields, sort_keys=True).encode()
+
+
+def _problem_row(problem: Problem) -> dict[str, object]:
+    """Return a problem's JSON. 0.6.0 calls any `container` refused, so it gets crashes as a problem of the host."""
+    text, name = _one_line(problem.text), _one_line(problem.container)
+    if problem.crashes:
+        return {"text": text, "container": "", "crashing": name, "crashes": problem.crashes}
+    return {"text": text, "container": name}
 
 
 def _names(roles: Collection[str] | None) -> list[str] | None:
@@ -160,6 +170,8 @@ def problems_in(content: bytes) -> tuple[Problem, ...]:
     problems = []
     for row in rows[:MAX_PROBLEMS]:
         match row:
+            case {"text": str(text), "crashing": str(container), "crashes": int(crashes)} if crashes > 0:
+                problems.append(Problem(_one_line(text), _one_line(container), crashes))
             case {"text": str(text), "container": str(container)}:
                 problems.append(Problem(_one_line(text), _one_line(container)))
     return tuple(problems)

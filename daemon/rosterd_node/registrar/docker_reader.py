@@ -59,6 +59,11 @@ class DockerReader:
         query = urlencode({"filters": json.dumps(filters)})
         return _json_lines(self._open(f"{self._base}/events?{query}", timeout_s=None))
 
+    def past_events(self, filters: Mapping[str, list[str]], since: float, until: float) -> list[dict[str, Any]]:
+        """Return the events between two Unix times of the past. The engine remembers only its last 256."""
+        query = urlencode({"filters": json.dumps(filters), "since": f"{since:.9f}", "until": f"{until:.9f}"})
+        return list(_json_lines(self._open(f"{self._base}/events?{query}", RESPONSE_WITHIN_S)))
+
     def _get(self, path: str) -> Any:  # noqa: ANN401  JSON
         with _as_os_error(), self._open(path, RESPONSE_WITHIN_S) as response:
             return json.load(response)

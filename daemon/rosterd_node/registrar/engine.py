@@ -8,7 +8,7 @@ import threading
 import time
 from dataclasses import asdict
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rosterd_node.json_log import log
 from rosterd_node.registrar.containers import LIST_NOW, exposed_ports, is_stop_signal
@@ -30,6 +30,13 @@ KILLED_WITHIN_S = 3.0
 MAX_STOPPED = 1000
 
 
+class Exit(NamedTuple):
+    """The end of one run of a container."""
+
+    at_ns: int
+    code: int | None
+
+
 class Engine:
     """Runs a pass after each event. `own_id` is the registrar's container."""
 
@@ -41,6 +48,8 @@ class Engine:
         """The latest containers to have got their stop signal since their start. Each change makes a new value."""
         self.listed_early: set[str] = set()
         """The containers that have got `LIST_NOW` since their start."""
+        self.exits: dict[str, Exit] = {}
+        """The last exit of each container that still exists."""
         self._reported: Collection[Finding] = ()
         self._exit_code: int | None = None
 
@@ -64,6 +73,10 @@ class Engine:
     def stop(self, exit_code: int = 0) -> None:
         self._exit_code = exit_code
         self.wake()
+
+    def note_exit(self, event: Mapping[str, Any]) -> None:
+        code = event["Actor"].get("Attributes", {}).get("exitCode", "")
+        self.exits[event["Actor"]["ID"]] = Exit(event.get("timeNano", 0), int(code) if code.isdecimal() else None)
 
     def is_stopping(self, container: str) -> bool:
         """Return True from the moment at which `docker stop` begins, unless the container outlives its stop timeout."""
@@ -104,6 +117,9 @@ class Engine:
                     self.stopped = tuple(each for each in self.stopped if each != container)
                 elif event["Action"] == "die":
                     self.listed_early.discard(container)
+                    self.note_exit(event)
+                elif event["Action"] == "destroy":
+                    self.exits.pop(container, None)
                 elif event["Action"].split() == ["exec_create:", LIST_NOW]:
                     self.listed_early.add(container)
                 elif event["Action"].startswith("exec_create"):  # as for each of Docker's own probes

@@ -19,6 +19,7 @@ from rosterd_node.registrar import findings
 from rosterd_node.registrar.admission import listable_tags, why_unreachable
 from rosterd_node.registrar.bridges import veth_of
 from rosterd_node.registrar.containers import containers_in
+from rosterd_node.registrar.crash_watch import CrashWatch
 from rosterd_node.registrar.docker_reader import DEFAULT_HOST, DockerReader, StatusError
 from rosterd_node.registrar.engine import EVENT_FILTERS, Engine
 from rosterd_node.registrar.findings import Finding
@@ -59,11 +60,13 @@ class HostRegistrar:
         self._listed: Collection[str] = ()
         self._refused: Collection[str] = ()
         self._intent = Intent()
+        self._crashes = CrashWatch(api, self._engine)
         self._agent_seen_at = time.monotonic()
 
     def run(self) -> int:
         """Report until `stop`, or until the engine ends its events. The agent keeps the last report."""
         log("registrar.started")
+        self._crashes.recall_exits()
         return self._engine.follow(self._api.events(EVENT_FILTERS), self._reconcile)
 
     def stop(self) -> None:
@@ -82,7 +85,9 @@ class HostRegistrar:
                 runs[container.id] = container, self._with_state(seen.run, container)
             if seen.is_final:
                 self._seen[key] = seen
-        found += self._report([run for _, run in runs.values()], containers, _refusals(found))
+        crashing = self._crashes.problems(containers)
+        found += (Finding("container.crashing", "warning", each.container, each.text) for each in crashing)
+        found += self._report([run for _, run in runs.values()], containers, [*_refusals(found), *crashing])
         for container, run in runs.values():
             found += findings.of_health(container, is_member=run.name in self._listed)
         found += findings.of_projects(container for container, _ in runs.values())
@@ -95,11 +100,11 @@ class HostRegistrar:
         return replace(run, tags=tags, is_fit=is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
 
     def _report(
-        self, runs: Sequence[Run], containers: Collection[Container], refusals: Sequence[listing.Problem]
+        self, runs: Sequence[Run], containers: Collection[Container], known: Sequence[listing.Problem]
     ) -> Iterator[Finding]:
         roles = self._intent.roles(containers, self._engine.stopped)
         running = {one.id: one.has_network for one in containers}
-        problems = [*refusals, *(listing.Problem(NO_ROOM, run.tags["node"]) for run in runs if run.id in self._refused)]
+        problems = [*known, *(listing.Problem(NO_ROOM, run.tags["node"]) for run in runs if run.id in self._refused)]
         try:
             status = agent_client.report(runs, running, roles, problems, stopped_roles(containers, roles))
         except OSError as error:

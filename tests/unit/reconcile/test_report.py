@@ -61,6 +61,8 @@ class TestStatus:
             "declaration_errors": [],
             "host_problems": [],
             "missing_nodes": [],
+            "crashing": [],
+            "full_disks": [],
             "deploys": [],
             "ready": True,
             "healthy": False,

@@ -1,0 +1,45 @@
+"""Finds the full disks among those that the balancer writes to, also while nothing needs writing."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from rosterd.settings import ProxySettings
+from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd_node import disk
+
+log = structlog.get_logger(__name__)
+
+CHECK_EVERY_S: Final = 2.0
+
+
+class DiskWatch:
+    def __init__(self, proxy: ProxySettings) -> None:
+        self.full: tuple[Path, ...] = ()
+        """The balancer's folders that are on a full disk."""
+        self._folders = sorted({proxy.state_dir, proxy.config_file.parent, proxy.runtime_socket.parent})
+        self._reader = FileReader()
+
+    async def run(self) -> None:
+        while True:
+            with contextlib.suppress(FilesHang):  # the next write reports that
+                self._take(await self._reader.run(self._find_full))
+            await asyncio.sleep(CHECK_EVERY_S)
+
+    def _find_full(self) -> tuple[Path, ...]:
+        return tuple(filter(disk.is_full, self._folders))
+
+    def _take(self, full: tuple[Path, ...]) -> None:
+        if full == self.full:
+            return
+        self.full = full
+        if full:
+            effect = "HAProxy goes on serving; changes that need a reload wait, and log lines may be lost"
+            log.error("disk.full", folders=list(map(str, full)), effect=effect)
+        else:
+            log.info("disk.freed")
