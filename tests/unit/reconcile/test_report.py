@@ -63,6 +63,8 @@ class TestStatus:
             "missing_nodes": [],
             "crashing": [],
             "full_disks": [],
+            "changed_files": [],
+            "requested_reloads": {"received": 0, "answered": 0, "outcome": "", "error": "", "obstacle": ""},
             "deploys": [],
             "ready": True,
             "healthy": False,
