@@ -259,6 +259,7 @@ def test_settings_are_checked_and_never_overwritten_unasked(team):
     assert team.web1.docker("exec", "rosterd-balancer", "cat", "/etc/rosterd/local/rosterd.toml") == rules
 
 
+@pytest.mark.release
 def test_verbose_log_has_each_kind_of_step_and_no_secret(team):
     """Every secret has the word `planted`. The ordinary output shows one only in the text of an error."""
     vault = team.laptop.check_out("vault", "vault")
@@ -276,7 +277,7 @@ def test_verbose_log_has_each_kind_of_step_and_no_secret(team):
 
     failure = vault.run("--verbose exec web sh -c planted-program", 127)
     assert "planted-program" in failure
-    output += failure + vault.run("down --verbose --volumes --yes")
+    output += failure + vault.run("down --verbose --volumes --yes --confirm vault")
     lines = [line for line in output.splitlines() if line.startswith("time=")]
     assert not [line for line in lines if "planted" in line]
     steps = {match.groups() for line in lines if (match := re.search(r"event=(\S+) host=(\S+) .*duration_s=", line))}
