@@ -18,13 +18,13 @@ call_agent() {
 
 endpoints_of() { # SEED: prints its present addresses as `serf members` does
     case $1 in
-        \[*\]:* | [!:]*:*[!:]*) host=${1%:*} port=${1##*:} ;;
+        *\]:*) host=${1%:*} port=${1##*:} ;;
+        *:*:*) host=$1 port=7946 ;; # IPv6 without a port
+        *:*) host=${1%:*} port=${1##*:} ;;
         *) host=$1 port=7946 ;;
     esac
-    case $1 in
-        \[*) host=${host#?} host=${host%?} ;;
-        *:*:*) host=$1 port=7946 ;;
-    esac
+    host=${host#\[}
+    host=${host%\]}
     addresses=$(getent ahosts "$host" | sed -n 's/ .*STREAM.*//p')
     for address in ${addresses:-$host}; do
         case $address in
