@@ -146,6 +146,7 @@ def _start_order(project: Project, desired: DesiredService) -> tuple[bool, int]:
 def _desired_service(
     service: Service, release: Release, attempt: Attempt, hosts: Sequence[HostState]
 ) -> DesiredService:
+    """Return which version of one service should run at the end of a release, and how many containers."""
     name = service.name
     before = [replica for replica in attempt.before if replica.service == name]
     is_migration = service.kind is Kind.MIGRATION
@@ -174,13 +175,20 @@ def _desired_service(
     if not has_passed:
         return old
 
-    # A failed version that is to run has been undone, so its old version says nothing about a balancer's verdict.
-    is_rolled_forward = bool(attempt.failures)
-    runs_only_old = service.kind is Kind.SITE and _runs(old, hosts) and not _runs(new, hosts)
-    has_switched_back = runs_only_old and not is_rolled_forward
-    if has_switched_back or name not in release.replaced:
+    was_left_out = name not in release.replaced
+    if was_left_out or _has_switched_back(old, new, attempt, hosts):
         return replace(old, is_given_up=True)
     return new
+
+
+def _has_switched_back(old: DesiredService, new: DesiredService, attempt: Attempt, hosts: Sequence[HostState]) -> bool:
+    """Return whether a balancer has taken a site back after its release had passed, so that only the old version runs.
+
+    The hosts look the same before a roll-forward, which is to start the new version again after an undo.
+    """
+    is_roll_forward = bool(attempt.failures)
+    runs_only_old = _runs(old, hosts) and not _runs(new, hosts)
+    return old.kind is Kind.SITE and runs_only_old and not is_roll_forward
 
 
 def _by_host(replicas: Sequence[Replica]) -> Mapping[str, int]:

@@ -1,6 +1,7 @@
 """The refusals of a plan: what stands in the way of starting a service on a host. Pure.
 
-Each check yields its obstacles as texts with a remedy. `obstacles` lists the checks, and `--yes` overrides none.
+Each check yields its obstacles as texts with a remedy, and `--yes` overrides none. `Planner._obstacles` calls them.
+Those in `obstacles` hold for rollbacks and restarts too.
 """
 
 from __future__ import annotations

@@ -20,8 +20,8 @@ class Definitions:
 
     project: Project
     placement: Placement
-    undetailed: Collection[str] = ()
-    """The services whose new containers stay like those of 0.5.0, which any details match."""
+    without_details: Collection[str] = ()
+    """The services whose new containers get no label for `Service.details`, like those of 0.5.0 that they replace."""
 
     def mounts(self, service: Service, host: HostState) -> list[Mount]:
         """Return a service's mounts on one host, as volumes and absolute paths."""
@@ -121,7 +121,7 @@ class Definitions:
         own_labels = {RELEASE: str(release), IMAGE: str(service.image), DIGEST: self.digest(service, host)}
         names = self.further_names(service, host)
         own_labels[PEERS] = json.dumps(names)
-        if service.name not in self.undetailed:
+        if service.name not in self.without_details:
             own_labels[DETAILS] = _hash(service.details)
         definition["labels"] = definition.get("labels", {}) | own_labels
         definition["image"] = service.image.release_tag(self.project.name)

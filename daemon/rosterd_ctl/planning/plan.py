@@ -237,22 +237,28 @@ class Planner:
         )
 
     def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
-        """Return the project with each service that this release leaves alone as it was last released."""
-        as_released = set()
-        for service in outdated:
-            # A rollback has to know a database of plain Compose too, to lead the other hosts there.
-            is_running_data = service.kind is Kind.DATA and not self._is_missing(service)
-            if service.name in self._released.services or not is_running_data:
-                as_released.add(service.name)
-        for name in self._released.services.keys() - self._services.keys() - set(removed):
-            if any(host.of(name) for host in self._hosts):
-                as_released.add(name)
-        # A correction that is still waiting makes no new version, to which a rollback would return in vain.
+        """Return the project that runs after this release, which the history stores.
+
+        That is the requested project, but with the released definition of each service whose change is not applied.
+        """
         services = dict(self._services)
         for service in untouched:
+            # Its containers are of 0.5.0, and lack the details. Storing them would make a version that never ran.
             if predates_details(service.name, self._hosts):
                 services[service.name] = service.without_details()
-        return replace(self._project, services=services).with_services_of(self._released, as_released)
+        unapplied = [service.name for service in outdated if not self._is_adopted_database(service)]
+        requested = replace(self._project, services=services)
+        return requested.with_services_of(self._released, [*unapplied, *self._running_outside_file(removed)])
+
+    def _is_adopted_database(self, service: Service) -> bool:
+        """Return whether plain Compose has started a data service. A rollback has to know it, to lead others there."""
+        is_running_data = service.kind is Kind.DATA and not self._is_missing(service)
+        return is_running_data and service.name not in self._released.services
+
+    def _running_outside_file(self, removed: Sequence[str]) -> list[str]:
+        """Return the released services that the request lacks, and whose containers stay, as with another profile."""
+        absent = self._released.services.keys() - self._services.keys() - set(removed)
+        return [name for name in absent if any(host.of(name) for host in self._hosts)]
 
     # --- what differs ----------------------------------------------------------------------------------------------
 
@@ -323,30 +329,39 @@ class Planner:
     # --- the steps -------------------------------------------------------------------------------------------------
 
     def _steps(self) -> list[Step]:
-        """Go through the kinds in their order. A service comes after its migrations and its missing dependencies."""
-        steps: dict[str, Step] = {}
-        begun: set[str] = set()
-        due = [service for kind in Kind for service in self._project.services_of_kind(kind) if self._is_due(service)]
+        """Return the steps in their order: data, migrations, init jobs, sites and workers.
 
-        def add(service: Service) -> None:
-            if service.name in begun:
-                return
-            begun.add(service.name)
-            apps = self._changed_apps(service)
-            for earlier in self._predecessors([*apps, service], due):
-                add(earlier)
-            # A missing app has started alone if something before its site depends on it.
-            inside = tuple(self._step(app, site=service.name) for app in apps if app.name not in begun)
-            begun.update(app.name for app in apps)
-            steps[service.name] = replace(self._step(service), apps=inside)
-
+        A service that another one depends on moves forward, to just before that one.
+        """
+        due: list[Service] = []
+        for kind in Kind:
+            due += [service for service in self._project.services_of_kind(kind) if self._is_due(service)]
+        prerequisites: list[Service] = []
+        for service in due:
+            prerequisites += self._prerequisites(service)
         data = [service for service in due if service.kind is Kind.DATA]
-        needed = [needed for service in due for needed in self._prerequisites(service)]
-        migrations = [service for service in needed if service.kind is Kind.MIGRATION]
-        migrations += (service for service in due if service.kind is Kind.MIGRATION)
-        for service in (*data, *migrations, *filter(self._is_init_job, due), *due):
-            add(service)
-        return list(steps.values())
+        migrations = [service for service in (*prerequisites, *due) if service.kind is Kind.MIGRATION]
+        init_jobs = [service for service in due if self._is_init_job(service)]
+
+        steps: list[Step] = []
+        visited: set[str] = set()
+        for service in (*data, *migrations, *init_jobs, *due):
+            steps += self._steps_up_to(service, due, visited)
+        return steps
+
+    def _steps_up_to(self, service: Service, due: Sequence[Service], visited: set[str]) -> list[Step]:
+        """Return the steps of a service's predecessors, and then its own. It skips the `visited`, and adds to them."""
+        if service.name in visited:
+            return []
+        visited.add(service.name)
+        apps = self._changed_apps(service)
+        steps = []
+        for predecessor in self._predecessors([*apps, service], due):
+            steps += self._steps_up_to(predecessor, due, visited)
+        # A missing app has a step of its own already if a predecessor depends on it.
+        app_steps = tuple(self._step(app, site=service.name) for app in apps if app.name not in visited)
+        visited.update(app.name for app in apps)
+        return [*steps, replace(self._step(service), apps=app_steps)]
 
     def _predecessors(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
         """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
@@ -441,7 +456,7 @@ class Planner:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
 
     def _obstacles(self, service: Service, created: Sequence[Service]) -> Iterator[str]:
-        """Yield what stands in the way of new containers for one service."""
+        """Yield what stands in the way of new containers for one service, in a deploy, a rollback or a restart."""
         is_new = not any(host.of(service.name) for host in self._hosts)
         if is_new:
             yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers())

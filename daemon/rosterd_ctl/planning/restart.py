@@ -90,8 +90,8 @@ class RestartPlanner(Planner):
 
     def _make_definitions(self) -> Definitions:
         project = carry_over(self._request.project, self._hosts, self._history)
-        undetailed = [name for name in project.services if predates_details(name, self._hosts)]
-        return Definitions(project, _kept_placement(project, self._hosts, self._history), undetailed)
+        without_details = [name for name in project.services if predates_details(name, self._hosts)]
+        return Definitions(project, _kept_placement(project, self._hosts, self._history), without_details)
 
     def _is_current(self, service: Service) -> bool:
         return service.name not in self._request.named

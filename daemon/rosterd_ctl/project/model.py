@@ -123,10 +123,15 @@ class Image:
         return f"{RELEASE_IMAGES}:{project}.{self.fingerprint}"
 
 
+_DETAILS: Final = ("required", "access", "seccomp")
+"""The options that are a part of the container."""
+
+
 class StoredOptions(TypedDict, total=False):
     """What a release keeps of a service beside Compose's own keys. It lies under `x-rosterd` in the definition.
 
     An older rosterctl passes on the keys that it does not know. A key may be added, and never renamed.
+    A changed key makes a new version of the service only if it is among `_DETAILS`.
     """
 
     kind: str
@@ -167,8 +172,8 @@ class Service:
 
     @property
     def details(self) -> Document:
-        """What the Compose file says of its container, and 0.5.0 has left out of the digest."""
-        return {key: value for key, value in self.options.items() if key in ("required", "access", "seccomp")}
+        """The options whose change needs a new container. They have a label of their own, which 0.5.0 has not set."""
+        return {key: value for key, value in self.options.items() if key in _DETAILS}
 
     @property
     def required_mounts(self) -> list[str]:

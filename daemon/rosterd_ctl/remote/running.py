@@ -83,7 +83,7 @@ class Container:
 
     @property
     def is_running(self) -> bool:
-        """Whether it runs. That includes the time between two crashes, since Docker will start it again."""
+        """Whether it runs. That includes a pause, and the time between two crashes that Docker restarts it from."""
         return self.status in ("running", "paused", "restarting")
 
     @property
