@@ -39,10 +39,8 @@ class Site(Balancer):
     def serve(self):
         self.start()
         self.wait_served(self.add_web())
-        # HAProxy may have started within a second of the list's creation. Then this reloads, and leaves the minute.
         assert self.daemon.command("reload", "--if-changed").returncode == 0
-        self.restart_daemon()
-        self.wait_converged()
+        assert self.daemon.status()["reloads"] == 0
 
     def blocks(self, source):
         connection = http.client.HTTPConnection(self.address, self.haproxy.port, 5, (source, 0))

@@ -65,6 +65,8 @@ class FileReloads:
         """The number of the last request that the reload in progress answers; 0 if it is an automatic one."""
         self._began_at = 0.0
         self._check_at = self._retry_at = self._repaired_at = -math.inf
+        self._without_config_at = -math.inf if updater.has_file else time.time()
+        """A Unix time at which HAProxy had no file to start from. No worker is older than that."""
         self._obstacle = ""
         """What a reload that is due waits for."""
 
@@ -177,7 +179,7 @@ class FileReloads:
                 age_s = max_age_s(await self._runtime.ask(SHOW_INFO))
             except ProxyError:  # the next poll reports it
                 return False
-            await self._tracker.learn_worker(running.pid, asked_at - age_s)
+            await self._tracker.learn_worker(running.pid, max(asked_at - age_s, self._without_config_at))
         return True
 
     async def _automatic_reload(self) -> Reload | None:
