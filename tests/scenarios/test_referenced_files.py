@@ -236,7 +236,7 @@ def test_no_reload_finds_half_of_a_list_that_is_rewritten_in_place(site):
         for _ in range(6):
             assert site.daemon.command("reload").returncode == 0
             assert site.blocks(OLD)
-    assert len(list(site.directory.glob("*.copies/*blocked.lst"))) <= 4
+        site.until(lambda: len(list(site.directory.glob("*.copies/*blocked.lst"))) <= 3, "old copies to be removed")
 
 
 def test_edit_is_tried_again_when_its_file_appears(site):

@@ -69,6 +69,8 @@ class FileTracker:
         self._find = find
         self._text: str | None = None
         self._reloading: Mapping[str, Reference] = {}
+        self._reads = 0
+        """The number of reads in progress, whose copies no version names yet."""
         self._worker = 0
         self._examined: set[str] = set()
         """The files for which it is settled whether the worker's content is known."""
@@ -102,6 +104,13 @@ class FileTracker:
 
     async def read(self, reference: Reference, is_complete: Callable[[Version], bool]) -> bool:
         """Bring a file's version up to date; False if a writer is at work, for instance by `is_complete`."""
+        self._reads += 1
+        try:
+            return await self._read(reference, is_complete)
+        finally:
+            self._reads -= 1
+
+    async def _read(self, reference: Reference, is_complete: Callable[[Version], bool]) -> bool:
         name, known = reference.name, self.versions.get(reference.name)
         version = await self._read_version(reference, known)
         if version is None or version == known:
@@ -160,7 +169,7 @@ class FileTracker:
             needed.update(map(Path, copies_in(self._text or "").values()))
             self._store.prune(needed)
 
-        if not self._reloading:
+        if not (self._reloading or self._reads):
             try:
                 await self.readers.run("", remove_others)
             except FilesHang as error:
