@@ -82,7 +82,7 @@ class History:
             for machine in self.machines:
                 if machine.agent is not None:
                     machine.search(self.gossip, machine.agent)
-            running = {machine.address for machine in self.servers if machine.agent is not None}
+            running = {machine.address for machine in self.servers if machine.answers_checks}
             for balancer in self.balancers:
                 await balancer.follow(self.gossip, running)
 
@@ -159,7 +159,7 @@ class History:
 
     def restart_daemon(self) -> str:
         balancer = self._rng.choice(self.balancers)
-        balancer.restart_daemon()
+        balancer.restart_daemon(self.gossip.now)
         return f"the daemon of {balancer.name} restarts"
 
     def _next_admission(self) -> int:
@@ -184,6 +184,8 @@ class History:
             served = {addresses[name] for name in serving(balancer.daemon)}
             if served != self.living():
                 raise LawBroken(f"{balancer.name}: serves {sorted(served)} instead of {sorted(self.living())}")
+            if superseded := balancer.alive_containers() - self.living():
+                raise LawBroken(f"{balancer.name}: takes the containers at {sorted(superseded)} for members")
             assert balancer.agent is not None
             if strangers := [name for name in balancer.agent.members if name.startswith("stranger")]:
                 raise LawBroken(f"{balancer.name}: has joined another cluster: {strangers}")

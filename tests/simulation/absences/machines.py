@@ -48,6 +48,10 @@ class Node:
     def tags(self) -> dict[str, str]:
         return {"node": self.name, "role": "backend"}
 
+    @property
+    def answers_checks(self) -> bool:
+        return self.agent is not None
+
     def boot(self, gossip: Gossip) -> None:
         self._starts += 1
         contacts = (*self.seeds, *self._remembered) if self.key else self.seeds
@@ -92,6 +96,15 @@ class Host(Node):
         own = {listing.HOST: self.name, listing.LIST_PORT: "7948", twins.ADMISSION: str(self.admission)}
         return {"node": f"{self.name}-agent", "role": "registrar", **own}
 
+    @property
+    def answers_checks(self) -> bool:
+        """A superseded host closes its ports. That counts where a balancer has kept a server longer than its list."""
+        if self.agent is None:
+            return False
+        own = twins.Admission(self.admission, self.address)
+        namesakes = (each for each in self.agent.listed("alive") if each.tags.get(listing.HOST) == self.name)
+        return not any(twins.Admission(twins.number_in(each.tags), each.address).supersedes(own) for each in namesakes)
+
     def boot(self, gossip: Gossip) -> None:
         self._peers = Peers(self._peers.kinds, gossip.now)
         super().boot(gossip)
@@ -131,12 +144,13 @@ class Balancer(Node):
     def boot(self, gossip: Gossip) -> None:
         super().boot(gossip)
         self.daemon.haproxy.restart()
-        self.restart_daemon()
+        self.restart_daemon(gossip.now)
 
-    def restart_daemon(self) -> None:
+    def restart_daemon(self, now: float) -> None:
         """Start another daemon, which knows only what the last one has stored."""
         self.daemon.has_to_restart = True
         self.missing = MissingMachines(self.missing.machines.values())
+        self._host_seen_at = dict.fromkeys(self._lists, now)
         self._reported = None
 
     def search(self, gossip: Gossip, agent: Agent) -> None:
@@ -172,6 +186,10 @@ class Balancer(Node):
     def server_addresses(self) -> dict[str, str]:
         """Return the address of each server in HAProxy."""
         return self.daemon.haproxy.addresses()
+
+    def alive_containers(self) -> set[str]:
+        """Return the addresses of the containers that are alive members, whether or not they pass their checks."""
+        return {str(each.address) for each in self.daemon.loop.report().table.members() if each.is_listed}
 
     def _with_containers(self, records: tuple[MemberRecord, ...], now: float) -> tuple[MemberRecord, ...]:
         """Add the containers as `HostLists` does. A list arrives at once."""
