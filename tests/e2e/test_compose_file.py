@@ -276,6 +276,7 @@ async def test_container_that_gets_the_address_of_the_app_gets_no_request(shop: 
     assert (await shop.attempt("docker", "exec", balancer, "rosterd", "status", "--check")).returncode == 2
 
 
+@pytest.mark.release
 async def test_deploy_script_of_0_3_0_works_with_this_balancer(shop: QuickStart, image: str) -> None:
     """A broken version gets no request and is removed; a good one replaces the old containers."""
     released = await shop.run("git", "-C", str(COMPOSE_FILE.parent), "show", "d485f113:compose/rosterd-deploy")

@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import failed
@@ -86,6 +88,7 @@ def test_only_a_verified_version_stays(lab: Lab, web: Host) -> None:
     assert shop.steps == ["migrate", "seed"] * 3
 
 
+@pytest.mark.release
 def test_script_refuses_or_names_what_would_go_wrong(lab: Lab, web: Host) -> None:
     blog = Project(web, "blog", {"worker": {"image": IMAGE}}, "../rosterd-deploy")
     usual = {"volumes": ["./data:/data"], "ports": ["8000", "9000-9009:8000"]}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import failed
@@ -47,6 +49,7 @@ SIDECARS = {
 }
 
 
+@pytest.mark.release
 def test_deploy_and_drain_cover_both_sites_with_sidecars(lab: Lab) -> None:
     host = add_host(lab, "sidecars")
     write_project(host, "shop", {"app": APP, **SIDECARS}, volumes={"keys": {}})

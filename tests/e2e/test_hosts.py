@@ -6,6 +6,8 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from compose import HOME
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
@@ -139,6 +141,17 @@ PATH=${PATH#*:} exec docker "$@"
 """Fails the first two reports of a deploy, as a lost ssh connection would."""
 
 
+def test_scripts_set_up_a_host_and_deploy(lab: Lab) -> None:
+    (web,) = add_hosts(lab, "web")
+    web.run("./rosterd-host init; cd shop; docker compose up -d")
+    until_served(lab, web, 1)
+    with lab.stranger.traffic(web.address, rate=10, methods=("GET", "POST")) as responses:
+        web.run("cd shop; docker tag other-app my-app; ../rosterd-deploy --watch 1 app")
+        until_served(lab, web, 1, version="2")
+    assert failed(responses) == []
+
+
+@pytest.mark.release
 def test_scripts_deploy_restore_and_upgrade(lab: Lab) -> None:
     web1, web2 = add_hosts(lab, "web1", "web2")
     (web1.home / "config.json").write_text(json.dumps({"proxies": {"default": {"httpsProxy": PROXY}}}))

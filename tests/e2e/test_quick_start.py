@@ -82,6 +82,7 @@ def test_containers_come_and_go_and_the_balancer_loses_no_request(lab: Lab, web:
     assert_balancer_lost_nothing(responses, "wiki", lambda: web.docker("logs", "rosterd-balancer"))
 
 
+@pytest.mark.release
 def test_deploy_with_the_script_of_the_release(lab: Lab, web: Host) -> None:
     web.run(f"git -C {HOME} show {FIFTH}:compose/rosterd-deploy >released-deploy; chmod +x released-deploy")
     deploy_broken_and_good(lab, web, "forum", "docker compose", "released-deploy")

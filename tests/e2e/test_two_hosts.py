@@ -13,7 +13,7 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import WITHIN_S, QuickStart, build_app, documented
 
-pytestmark = [needs_lab, pytest.mark.more_sidecars]
+pytestmark = [needs_lab, pytest.mark.release]
 
 
 @pytest.fixture(scope="module")
