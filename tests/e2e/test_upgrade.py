@@ -1,4 +1,4 @@
-"""The life of a cluster that the last release has set up: mixed versions, then docs/guide/backup.md, all over ssh."""
+"""The life of a cluster that a release has set up: mixed versions, then docs/guide/backup.md, all over ssh."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import failed
 from testbed.polling import until
-from tests.compat.releases import SIXTH, Release, install
+from tests.compat.releases import SEVENTH, SIXTH, Release, install, sparing
+from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
 from tests.e2e.laptop import Checkout, Laptop
-from tests.e2e.readme import rosterd, running_balancers, until_served, usual_images
+from tests.e2e.readme import rosterd, running_balancers, until_served, usual_images, write_project
 from tests.e2e.released import images_of, rosterctl_of
 
 pytestmark = [needs_lab, pytest.mark.minutes]
@@ -23,6 +24,8 @@ pytestmark = [needs_lab, pytest.mark.minutes]
 PROJECT = """name: shop
 x-rosterd:
   hosts: [ssh://web1, ssh://web2]
+  balancers: [ssh://web1]
+  addresses: {ssh://web2: "${WEB2}"}
 services:
   app:
     build: .
@@ -49,6 +52,7 @@ class Cluster:
         self.old = Checkout(self.laptop, self.new.folder, rosterctl_of(release))
         self.new.write("compose.yaml", PROJECT)
         self.new.write("site.conf", "")
+        self.new.write(".env", f"WEB2={self.web2.address}\n")
 
     def check_out(self, version: str) -> None:
         self.new.write("Dockerfile", f"FROM my-app\nENV VERSION={version}\n")
@@ -70,21 +74,83 @@ class Cluster:
         return found
 
 
-def version_of(host: Host, container: str) -> str:
-    return json.loads(host.docker("inspect", container))[0]["Config"]["Labels"]["org.opencontainers.image.version"]
+class Journal:
+    """A second project, on web2, for what 0.6.0 has added to the lock: snapshots and kept logs."""
+
+    def __init__(self, cluster: Cluster, release: Release) -> None:
+        self._cluster, laptop = cluster, cluster.laptop
+        folder = laptop.home / "journal"
+        hosts = {"x-rosterd": {"hosts": ["ssh://web2"], "balancers": ["ssh://web1"]}}
+        services = {"app": journal_site(folder, "journal")}
+        write_project(laptop.host, "journal", services, name="journal", volumes={"journal": {}}, **hosts)
+        self.old, self.new = Checkout(laptop, folder, rosterctl_of(release)), Checkout(laptop, folder)
+
+    def deploy(self, client: Checkout, image: str, exit_code: int = 0) -> None:
+        self._cluster.laptop.host.docker("tag", image, "journal")
+        client.run("deploy --watch 0 --yes", exit_code)
+
+    def read(self) -> list[str]:
+        return read_journal(self._cluster.lab, self._cluster.web1)
+
+    def use_old_hosts(self) -> None:
+        """Today's client reads what the release has stored, and has the release's lock store more."""
+        self.deploy(self.old, "my-app")
+        write_journal(self._cluster.web1)
+        self.deploy(self.old, "other-app")  # snapshot 2
+        before = self._cluster.starts("journal")
+        self.new.run("deploy")
+        assert self._cluster.starts("journal") == before
+        self.deploy(self.new, "broken-app", 1)  # snapshots 3 and 4
+        assert self.read() == ["2", "migrated-1", "written-1", "migrated-2"]
+        assert "started with 1" in self.new.run("logs --release 1")
+
+    def use_new_hosts(self) -> None:
+        """Today's lock restores what the release has stored, and obeys the release's client."""
+        write_journal(self._cluster.web1)
+        self.new.run("restore-snapshot 2 --yes")  # snapshot 5
+        assert self.read() == ["2", "migrated-1", "written-1", "migrated-2"]
+        self.old.run("restore-snapshot 5 --yes")  # snapshot 6
+        self.deploy(self.old, "broken-app", 1)  # snapshots 7 and 8, which replace 1 and 4
+        assert self.read() == ["2", "migrated-1", "written-1", "migrated-2", "written-2"]
+        for client in (self.old, self.new):
+            assert [row[0] for row in listed_snapshots(client.run("snapshots"))] == list("235678")
+            kept = client.run("logs --since 1h")
+            assert (kept.count("started with 1"), kept.count("started with broken")) == (1, 2)
+            assert client.outcomes() == ["kept", "kept", "undone", "undone"]
 
 
-def test_cluster_of_the_last_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_path: Path) -> None:
-    release = install(SIXTH, tmp_path)
+def retire(host: Host, short_id: str) -> list[str]:
+    """Retire a container as rosterctl 0.6.0 does, and return all that the host has stored."""
+    host.docker("exec", "rosterd-agent", "python", "-m", "rosterd_node.hosts.retire", short_id)
+    stored = host.docker("exec", "--user=rosterd", "rosterd-agent", "cat", "/var/lib/cluster/retired.json")
+    return json.loads(stored)["containers"]
+
+
+def build_of(host: Host, name: str) -> tuple[str, str]:
+    """Return the version and the sources of a container or an image. A tree has the version of its last release."""
+    labels = json.loads(host.docker("inspect", name))[0]["Config"]["Labels"]
+    return labels["org.opencontainers.image.version"], labels["org.rosterd.sources"]
+
+
+@pytest.mark.parametrize("commit", sparing([SIXTH, SEVENTH]))
+def test_cluster_of_a_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_path: Path, commit: str) -> None:
+    release = install(commit, tmp_path)
     cluster = Cluster(lab, release)
+    journal = None if commit == SIXTH else Journal(cluster, release)
     cluster.old.run("setup")
     cluster.deploy(cluster.old, "1")
     database = cluster.starts("shop-db")
     with lab.stranger.traffic(cluster.web1.address, rate=10, methods=("GET", "POST")) as responses:
         use_new_client_with_old_hosts(cluster)
+        if journal:
+            journal.use_old_hosts()
+            retire(cluster.web2, "a" * 12)
         assert json.loads(rosterd(cluster.web1, "status --json"))["version"] == release.version
-        upgrade(cluster)
-        use_both_clients_with_new_hosts(cluster)
+        upgrade(cluster, release)
+        use_both_clients_with_new_hosts(cluster, release)
+        if journal:
+            journal.use_new_hosts()
+            assert retire(cluster.web2, "b" * 12) == ["a" * 12, "b" * 12]
     assert failed(responses) == []
     restore_on_an_empty_host(cluster)
     assert cluster.starts("shop-db") == database
@@ -100,23 +166,26 @@ def use_new_client_with_old_hosts(cluster: Cluster) -> None:
     cluster.new.run("status")
 
 
-def upgrade(cluster: Cluster) -> None:
+def upgrade(cluster: Cluster, release: Release) -> None:
     web1, web2, before = cluster.web1, cluster.web2, cluster.starts("shop")
     start_lasting_app(web2, "other-my-app")
     with lasting_connections(cluster.lab.stranger, web1.address) as lasting:
-        cluster.new.run("setup")
+        cluster.new.run("setup --yes" if release.version == __version__ else "setup")  # it cannot tell which is newer
     assert failed(lasting) == []
     until(lambda: len(running_balancers(web1)) == 1, "the old balancer to end", every_s=0.3)
     assert json.loads(rosterd(web1, "status --json"))["version"] == __version__
+    _, sources = build_of(cluster.laptop.host, "rosterd-registrar")
     for host in (web1, web2):
-        assert version_of(host, "rosterd-agent") == version_of(host, "rosterd-registrar") == __version__
+        assert build_of(host, "rosterd-agent") == build_of(host, "rosterd-registrar") == (__version__, sources)
+    assert build_of(web1, "rosterd-balancer") == build_of(cluster.laptop.host, "rosterd-balancer")
     cluster.check_out("1")
     cluster.new.run("deploy")
     assert cluster.starts("shop") == before
 
 
-def use_both_clients_with_new_hosts(cluster: Cluster) -> None:
-    cluster.old.run("setup", 2)  # a downgrade needs consent
+def use_both_clients_with_new_hosts(cluster: Cluster, release: Release) -> None:
+    if release.version != __version__:
+        cluster.old.run("setup", 2)  # a downgrade needs consent
     cluster.deploy(cluster.new, "3")
     cluster.roll_back(cluster.old, "1")
     cluster.deploy(cluster.old, "4", watch_s=1)
