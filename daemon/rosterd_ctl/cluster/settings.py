@@ -25,6 +25,7 @@ from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.running import ROOT
+from rosterd_ctl.waiting import wait_until
 from rosterd_node.setups import BY_ROSTERCTL
 
 LOCAL: Final = "rosterd"
@@ -33,6 +34,8 @@ IN_BALANCER: Final = "/etc/rosterd/local"
 MAIN: Final = "rosterd.toml"
 GROUP: Final = 900
 """That of the balancer's user."""
+NOTICED_WITHIN_S: Final = 1.0
+"""Until the daemon has read the new files, its status has the error of the earlier ones."""
 APPLIED_WITHIN_S: Final = 60.0
 RESTARTED_WITHIN_S: Final = 30.0
 """After about a minute of failed starts, supervisord would end the container."""
@@ -77,7 +80,7 @@ class Edit:
             return
         before = self._present[balancer]
         write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, changed)
-        error = _why_not_applied(balancer)
+        error = _await_applied(balancer)
         must_restart = not error and _needs_restart(balancer)
         if must_restart:
             error = _restart_daemon(balancer)
@@ -169,16 +172,24 @@ def _archive_of(files: Files, owner: int = 0) -> bytes:
     return archive.getvalue()
 
 
-def _why_not_applied(balancer: Host) -> str:
-    """Wait until the running daemon has done what it can. It judges by its members too, unlike `rosterd check`."""
-    give_up_at = time.monotonic() + APPLIED_WITHIN_S
-    while time.monotonic() < give_up_at:
-        time.sleep(1)
+def _await_applied(balancer: Host) -> str:
+    """Wait until the running daemon has done what it can, and return its error; empty if it has none.
+
+    It judges by its members too, unlike `rosterd check`.
+    """
+    error = ""
+
+    def has_settled() -> bool:
+        nonlocal error
         is_pending, _, _ = balancer.engine.execute(BALANCER, ["rosterd", "plan"])
         error = _status(balancer).get("blueprint", {}).get("error", "")
-        if error or not is_pending or _needs_restart(balancer):
-            return str(error)
-    return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see {rosterctl_on(balancer.url, 'status')}"
+        return bool(error) or not is_pending or _needs_restart(balancer)
+
+    time.sleep(NOTICED_WITHIN_S)
+    if not wait_until(has_settled, limit_s=APPLIED_WITHIN_S, poll_s=1.0):
+        status = rosterctl_on(balancer.url, "status")
+        return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see {status}"
+    return error
 
 
 def _status(balancer: Host) -> Document:
@@ -202,11 +213,8 @@ def _restart_daemon(balancer: Host) -> str:
     has_failed, output, errors = balancer.engine.execute(BALANCER, [*supervisorctl, "restart", "rosterd"])
     if has_failed:
         return f"rosterd did not restart: {output}{errors}".strip()
-    give_up_at = time.monotonic() + RESTARTED_WITHIN_S
-    while time.monotonic() < give_up_at:
-        if _status(balancer).get("ready"):
-            return _why_not_applied(balancer)
-        time.sleep(1)
+    if wait_until(lambda: bool(_status(balancer).get("ready")), limit_s=RESTARTED_WITHIN_S, poll_s=1.0):
+        return _await_applied(balancer)
     return f"rosterd is not ready with the new ones: see {rosterctl_on(balancer.url, 'logs', BALANCER)}"
 
 
