@@ -11,7 +11,11 @@ OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From 
 STORES = """
 import json
 from pathlib import Path
-from rosterd.certificates.acme.ledger import Backoff, Ledger, Order
+from rosterd.certificates.acme.ledger import Backoff, Order
+try:
+    from rosterd.certificates.acme.ledger import OrderLedger as Ledger
+except ImportError:
+    from rosterd.certificates.acme.ledger import Ledger
 from rosterd.certificates.acme.schedule import Issued
 from rosterd.certificates.acme.store import Store
 from rosterd.certificates.pem import read_certificate

@@ -14,7 +14,7 @@ from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.daemon.wiring import build_control
 from rosterd.errors import ConfigRefused
 from rosterd.model import MemberRecord, Snapshot
@@ -164,7 +164,7 @@ class Loop:
 
     def __post_init__(self) -> None:
         """Build the parts."""
-        self.rollout = Rollout(self.blueprint, None)
+        self.rollout = EditRollout(self.blueprint, None)
         self.template_file = self.directory / "haproxy.cfg.j2"
         self.file = ConfigFile(self.haproxy.config, self.directory)
         master = Master(self.connect(self.haproxy, self.haproxy.master_socket), DEADLINE_S)

@@ -27,7 +27,7 @@ from rosterd.model import Member, MemberRecord
 from rosterd.releases import deploy_query, script
 from rosterd.releases.comparison import Judgement
 from rosterd.releases.containers import member_of, replicas_elsewhere
-from rosterd.releases.deploy import LOOK, Decision, Deploy, Facts, Step, Terms, advance, paths_to_try
+from rosterd.releases.deploy import LOOK, Decision, Deploy, DeployStep, Facts, Terms, advance, paths_to_try
 from rosterd.releases.deploy_state import first_state
 from rosterd.releases.rehearsal import Subject, Tried
 from rosterd.releases.standing import Conflict, Standing, gravest
@@ -142,12 +142,12 @@ class _Balancers:
         members = {ref: member for ref, member in found.items() if member is not None}
         identities = {ref: identity_of(member) for ref, member in members.items()}
         switch = deploy.switch
-        if deploy.step is Step.LOCK:  # so that a deploy of the same service under another name is found
+        if deploy.step is DeployStep.LOCK:  # so that a deploy of the same service under another name is found
             switch = replace(switch, old=frozenset(sorted(identities.values())[:MAX_REPLICAS]))
         balancers = await self.cluster.balancers()
         older = [each for each in balancers if each.node in deploy.older_balancers]
         answers = await self._tell(deploy, switch, [each for each in balancers if each not in older])
-        if deploy.step is Step.LOCK:
+        if deploy.step is DeployStep.LOCK:
             older = await self._older([each for each, answer in answers.items() if answer == SILENT])
         standings = {each: answer for each, answer in answers.items() if isinstance(answer, Standing)}
         skipped = set(deploy.options.skipped)
@@ -180,7 +180,7 @@ class _Balancers:
         """The lock is taken from one balancer after the other, so that the first decides between two deploys."""
         answers: dict[Node, Standing | Conflict | str] = dict.fromkeys(balancers, verdicts.LOST.unknown)
         alive = [each for each in balancers if each.is_alive]
-        for group in ([each] for each in alive) if deploy.step is Step.LOCK else (alive,):
+        for group in ([each] for each in alive) if deploy.step is DeployStep.LOCK else (alive,):
             responses = await self.cluster.ask(deploy_query.QUERY, deploy_query.payload_of(switch), group)
             for each in group:
                 answers[each] = deploy_query.answer_in(responses[each.name]) if each.name in responses else SILENT
@@ -201,8 +201,8 @@ class _Balancers:
 
     async def _uses(self, deploy: Deploy, members: Mapping[str, Member]) -> dict[str, Mapping[str, verdicts.Verdict]]:
         """Return, by node and balancer, the verdicts on the containers that this step waits for."""
-        awaited = dict.fromkeys((Step.PAUSE, Step.RETIRE, Step.RESUME), deploy.old)
-        awaited |= dict.fromkeys((Step.AWAIT, Step.DROP), deploy.new)
+        awaited = dict.fromkeys((DeployStep.PAUSE, DeployStep.RETIRE, DeployStep.RESUME), deploy.old)
+        awaited |= dict.fromkeys((DeployStep.AWAIT, DeployStep.DROP), deploy.new)
         asked = [members[ref] for ref in awaited.get(deploy.step, ()) if ref in members]
         found = await self.cluster.waiter.ask(verdicts.QUERY, [member.name for member in asked]) if asked else {}
         nodes = Counter(member.node for member in asked)  # with sidecars, the hosts have the same names
@@ -238,7 +238,10 @@ class _Balancers:
 
 def _problems(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> Iterator[str]:
     for node, found in uses.items():
-        if deploy.step in (Step.AWAIT, Step.RESUME):  # each check of these members has begun after their start
+        if deploy.step in (
+            DeployStep.AWAIT,
+            DeployStep.RESUME,
+        ):  # each check of these members has begun after their start
             reasons = verdicts.not_back(found, deploy.options.skipped, math.inf, drained=True)
         else:
             reasons = verdicts.not_idle(found, deploy.options.skipped)

@@ -25,7 +25,7 @@ from rosterd.compat import OldName
 from rosterd.config.files import Sources, TemplateFiles
 from rosterd.config.harmful_edits import harm_of
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
@@ -66,7 +66,7 @@ class Edits:
 
     def __init__(  # noqa: PLR0913, PLR0917  each is a collaborator
         self,
-        rollout: Rollout,
+        rollout: EditRollout,
         sources: Sources,
         text: TemplateFiles,
         follow: Callable[[Iterable[Path]], object],

@@ -17,7 +17,7 @@ from rosterd import compat
 from rosterd.config.files import TemplateFiles, Unreadable, with_current_shipped
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Part, Template
 from rosterd.errors import StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
@@ -125,7 +125,7 @@ def _unbundled(content: bytes, label: str) -> tuple[str, tuple[Part, ...]]:
 
 async def first_rollout(
     settings: Settings, text: TemplateFiles, renderer: Renderer, good_settings: Settings | None = None
-) -> Rollout:
+) -> EditRollout:
     """Return the rollout at the start: from the template on disk, or from the last good one if that is broken.
 
     Without a last good template, a template that can be rendered is used even if it breaks rules. The first reading of
@@ -136,7 +136,7 @@ async def first_rollout(
     good_settings = good_settings or settings
     is_unchanged = good_settings == settings and not text.error and text.template() == kept
     if kept is None or is_unchanged:
-        return Rollout(await renderer.revision(settings, text.template()), None)
+        return EditRollout(await renderer.revision(settings, text.template()), None)
     good = await _last_good(good_settings, kept, renderer)
     try:
         revision = await renderer.revision(settings, text.template())
@@ -145,8 +145,8 @@ async def first_rollout(
     except TemplateError:
         if good is None:
             raise
-        return Rollout(good, None)
-    return Rollout(revision, good)
+        return EditRollout(good, None)
+    return EditRollout(revision, good)
 
 
 async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:

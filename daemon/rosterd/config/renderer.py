@@ -17,7 +17,7 @@ from typing import Protocol
 
 from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
 from rosterd.config.revision import ConfigRevision, trial_of
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
 from rosterd.config.template_types import Loops, Separated, Variables, pickled
 from rosterd.config.template_variables import finished
@@ -176,7 +176,9 @@ class Renderer:
             raise
 
 
-async def combine_edit(renderer: Renderer, rollout: Rollout, settings: Settings, template: Template) -> ConfigRevision:
+async def combine_edit(
+    renderer: Renderer, rollout: EditRollout, settings: Settings, template: Template
+) -> ConfigRevision:
     """Combine the settings and the template of an edit.
 
     An untried template gets a temporary process, so that it cannot disturb the one that serves.

@@ -64,7 +64,7 @@ class Probation:
     short_lives: int = 0
 
 
-class Rollout:
+class EditRollout:
     """The only writer of an edit's state. `Edits` reports what the files hold, and the loop what HAProxy does."""
 
     def __init__(self, candidate: ConfigRevision, good: ConfigRevision | None) -> None:

@@ -15,7 +15,7 @@ from typing import Literal
 import structlog
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.members.hosts import DELETED
 from rosterd.members.table import EMPTY, Table
@@ -108,7 +108,7 @@ def _without_unprotected(table: ServiceTable, tags: TagCheck, members: Table, se
 
 class Catalog:
     def __init__(
-        self, rollout: Rollout, file: ClaimsFile, steering: TrafficSteering, steps: LongSteps, now: float
+        self, rollout: EditRollout, file: ClaimsFile, steering: TrafficSteering, steps: LongSteps, now: float
     ) -> None:
         self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
         self.unauthorized = frozenset[str]()

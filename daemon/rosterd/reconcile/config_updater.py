@@ -21,7 +21,7 @@ import structlog
 
 from rosterd.config.edits import KEPT
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, Rollout
+from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, EditRollout
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
@@ -83,7 +83,7 @@ class ConfigUpdater:
         self,
         *,
         installer: Installer,
-        rollout: Rollout,
+        rollout: EditRollout,
         metrics: Metrics,
         wake: Callable[[], object],
         clock: Callable[[], float],

@@ -14,7 +14,7 @@ import structlog
 
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision, template_servers_in
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.errors import TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey
@@ -64,7 +64,7 @@ class Decider:
         agent: AgentState,
         membership: Membership,
         haproxy: HAProxyState,
-        rollout: Rollout,
+        rollout: EditRollout,
         renderer: IncrementalRenderer,
         steps: LongSteps,
         clock: Callable[[], float],

@@ -21,7 +21,7 @@ from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.revision import is_of_revision
-from rosterd.config.rollout import LOOK_EVERY_S, Rollout
+from rosterd.config.rollout import LOOK_EVERY_S, EditRollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server
@@ -692,7 +692,7 @@ def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
 class Startup:
     """The bounded waits of a daemon that has just started."""
 
-    def __init__(self, agent: AgentState, rollout: Rollout, now: float) -> None:
+    def __init__(self, agent: AgentState, rollout: EditRollout, now: float) -> None:
         self.began_at = now
         self.is_complete = False
         """Whether HAProxy has converged once on the agent's members."""

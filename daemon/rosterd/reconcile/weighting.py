@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.model import Action, Backend, Desired, EnableChecks, IgnoreChecks, Running, ServerKey, SetWeight
 from rosterd.proxy.own_check import OwnCheck
 from rosterd.reconcile.planning.outcome import Outcome
@@ -50,7 +50,7 @@ class Weighting:
         agent: AgentState,
         membership: Membership,
         haproxy: HAProxyState,
-        rollout: Rollout,
+        rollout: EditRollout,
         feed: CounterFeed,
         round_trips: RoundTrips,
         own_check: OwnCheck,

@@ -58,7 +58,7 @@ _NONE_PASSES: Final = "no new container passes its health check any more"
 _REGISTRAR_SAYS: Final = f"its host's `{advice.REGISTRAR_LOG}` says why (with sidecars, the registrar's log)"
 
 
-class Step(StrEnum):
+class DeployStep(StrEnum):
     LOCK = "lock"
     START = "start"
     TRY_OLD = "try-old"
@@ -80,7 +80,16 @@ class Step(StrEnum):
     @property
     def is_on_trial(self) -> bool:
         """True while the new containers run, and may still be dropped."""
-        return self in (Step.AWAIT, Step.TRY, Step.ARM, Step.WARM, Step.SWITCH, Step.WATCH, Step.PASSED, Step.RETIRE)
+        return self in (
+            DeployStep.AWAIT,
+            DeployStep.TRY,
+            DeployStep.ARM,
+            DeployStep.WARM,
+            DeployStep.SWITCH,
+            DeployStep.WATCH,
+            DeployStep.PASSED,
+            DeployStep.RETIRE,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +130,7 @@ class Deploy:
     options: Options
     switch: Switch
     since: float
-    step: Step = Step.LOCK
+    step: DeployStep = DeployStep.LOCK
     old: tuple[str, ...] = ()
     new: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
@@ -148,11 +157,11 @@ class Deploy:
     @property
     def wanted_states(self) -> Mapping[str, AdminState]:
         """The tags `state` that containers should have at this step."""
-        if self.step is Step.AWAIT:
+        if self.step is DeployStep.AWAIT:
             return dict.fromkeys(self.new, AdminState.READY)
-        if self.older_balancers and self.step is Step.RETIRE:
+        if self.older_balancers and self.step is DeployStep.RETIRE:
             return dict.fromkeys(self.old, AdminState.DRAIN)
-        if self.older_balancers and self.step in (Step.UNDO, Step.DROP):
+        if self.older_balancers and self.step in (DeployStep.UNDO, DeployStep.DROP):
             restored = dict.fromkeys(self.old if self.has_drained_old else (), AdminState.READY)
             return restored | dict.fromkeys(self.new, AdminState.DRAIN)
         return {}
@@ -160,11 +169,11 @@ class Deploy:
     @property
     def way_back(self) -> Switch | None:
         """What gives the requests back to the old version. None if it never lost them, or the new one is kept."""
-        if self.step is Step.END or self.switch.phase in (Phase.STARTING, Phase.KEPT):
+        if self.step is DeployStep.END or self.switch.phase in (Phase.STARTING, Phase.KEPT):
             return None
         return replace(self.switch, phase=max(Phase.UNDONE, self.switch.phase))
 
-    def at(self, step: Step, now: float, phase: Phase | None = None) -> Deploy:
+    def at(self, step: DeployStep, now: float, phase: Phase | None = None) -> Deploy:
         return replace(self, step=step, since=now, switch=replace(self.switch, phase=phase or self.switch.phase))
 
 
@@ -267,10 +276,10 @@ def begin(options: Options, now: float) -> Deploy:
 
 def paths_to_try(deploy: Deploy, verdict: Verdict) -> tuple[str, ...]:
     """During the watch, a page that gets no response is rehearsed too, if its reads may be repeated."""
-    if deploy.step in (Step.TRY_OLD, Step.TRY, Step.RETRY_OLD):
+    if deploy.step in (DeployStep.TRY_OLD, DeployStep.TRY, DeployStep.RETRY_OLD):
         return deploy.paths
     stalled = verdict.notes.stalled
-    if stalled and deploy.step is Step.WATCH and deploy.switch.falls_back and not _why_not_paths([stalled]):
+    if stalled and deploy.step is DeployStep.WATCH and deploy.switch.falls_back and not _why_not_paths([stalled]):
         return (stalled,)
     return ()
 
@@ -289,15 +298,19 @@ def _awaited(deploy: Deploy, facts: Facts) -> str:
         return f"waiting for the lock of {facts.conflict.switch.owner}"
     if facts.silence or facts.problems:
         return facts.silence or facts.problems[0]
-    if deploy.step is Step.WATCH:
+    if deploy.step is DeployStep.WATCH:
         return deploy_words.watching(facts.verdict, deploy.options.watch_s)
-    awaited = {Step.AWAIT: "the new containers", Step.TRY: "the rehearsal", Step.WARM: "the slow start"}
-    awaited |= dict.fromkeys((Step.TRY_OLD, Step.RESUME, Step.RETRY_OLD), "the old version")
+    awaited = {
+        DeployStep.AWAIT: "the new containers",
+        DeployStep.TRY: "the rehearsal",
+        DeployStep.WARM: "the slow start",
+    }
+    awaited |= dict.fromkeys((DeployStep.TRY_OLD, DeployStep.RESUME, DeployStep.RETRY_OLD), "the old version")
     return f"waiting for {awaited.get(deploy.step, 'the balancers')}"
 
 
 def _decide(deploy: Deploy, facts: Facts) -> Decision:
-    if deploy.step not in (Step.LOCK, Step.END) and facts.conflict and not facts.conflict.is_abandoned:
+    if deploy.step not in (DeployStep.LOCK, DeployStep.END) and facts.conflict and not facts.conflict.is_abandoned:
         message = f"failed: this run has lost its lock to {facts.conflict.switch.owner}, which clears up after it"
         return Decision(deploy, (message,), exit_code=FAILED)
     if deploy.step.is_on_trial and (reason := _why_failed(deploy, facts)):
@@ -328,7 +341,7 @@ def _locked(deploy: Deploy, facts: Facts) -> Decision:
     if reason := _why_refused(deploy, facts.engines):
         return _end(deploy, facts, REFUSED, reason)
     # The containers are listed again after this, since another deploy may have changed them before the lock was taken.
-    locked = replace(deploy, older_balancers=facts.older).at(Step.START, facts.now)
+    locked = replace(deploy, older_balancers=facts.older).at(DeployStep.START, facts.now)
     warnings = [f"warning: {name} is older than 0.4.0, and mixes the versions: upgrade it" for name in facts.older]
     if facts.left_out:
         others = ", ".join(facts.left_out)
@@ -364,10 +377,10 @@ def _take_over(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
     deploy = replace(deploy, switch=adopted, old=old, new=new, older_balancers=facts.older)
     is_kept = other.phase is Phase.KEPT or (other.phase is Phase.SWITCHED and facts.engines.is_approved)
     if is_kept and new:
-        retiring = deploy.at(Step.RETIRE, facts.now, Phase.KEPT)
+        retiring = deploy.at(DeployStep.RETIRE, facts.now, Phase.KEPT)
         return Decision(retiring, (f"finishing the deploy that {other.owner} has left",))
     if other.phase is Phase.SWITCHED and new and not deploy.options.terms.awaits_approval:
-        watching = deploy.at(Step.WATCH, facts.now - conflict.silent_s)
+        watching = deploy.at(DeployStep.WATCH, facts.now - conflict.silent_s)
         return Decision(watching, (f"finishing the deploy that {other.owner} has left",))
     return _fail(deploy, facts, f"undoing the deploy that {other.owner} has left")
 
@@ -415,7 +428,7 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
     if not deploy.options.stops_first:
         return _start_new(deploy, facts)
     paths = _paths_of(deploy, engines.running[0]) if old else ()
-    return Decision(replace(deploy, paths=paths).at(Step.TRY_OLD, facts.now))
+    return Decision(replace(deploy, paths=paths).at(DeployStep.TRY_OLD, facts.now))
 
 
 def _try_old(deploy: Deploy, facts: Facts) -> Decision:
@@ -426,9 +439,9 @@ def _try_old(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy)
     holding = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
     if not deploy.old:
-        return Decision(holding.at(Step.PAUSE, facts.now))
+        return Decision(holding.at(DeployStep.PAUSE, facts.now))
     paused = replace(holding, pause=Pause(facts.now), expects_old=facts.is_old_served)
-    return Decision(paused.at(Step.PAUSE, facts.now), ("holding requests, and stopping the old version",))
+    return Decision(paused.at(DeployStep.PAUSE, facts.now), ("holding requests, and stopping the old version",))
 
 
 def _is_rehearsing_old(deploy: Deploy, facts: Facts) -> bool:
@@ -450,7 +463,7 @@ def _start_new(deploy: Deploy, facts: Facts) -> Decision:
     # `up` would start stopped containers of the old version, and count them as new ones.
     stopped = [container for container in facts.engines.containers if not container.is_running]
     commands = (*_command(Verb.REMOVE, stopped), Command(Verb.START))
-    return Decision(deploy.at(Step.AWAIT, facts.now), commands=commands)
+    return Decision(deploy.at(DeployStep.AWAIT, facts.now), commands=commands)
 
 
 # --- the new version on trial ------------------------------------------------------------------------------------
@@ -458,14 +471,14 @@ def _start_new(deploy: Deploy, facts: Facts) -> Decision:
 
 def _why_failed(deploy: Deploy, facts: Facts) -> str:
     """Return what ends a deploy at any step between the start of the new containers and the removal of the old ones."""
-    engines, is_committed = facts.engines, deploy.step is Step.RETIRE
+    engines, is_committed = facts.engines, deploy.step is DeployStep.RETIRE
     if engines.is_interrupted and not is_committed:
         return "interrupted"
     if engines.lost_hosts and not is_committed:
         return _lost(deploy, engines)
-    if engines.has_failed and deploy.step is Step.AWAIT:
+    if engines.has_failed and deploy.step is DeployStep.AWAIT:
         return "not all new containers have started"
-    if engines.has_failed and deploy.step is Step.ARM:
+    if engines.has_failed and deploy.step is DeployStep.ARM:
         return "the new version could not be opened to requests"
     return _why_broken(deploy, engines)
 
@@ -486,7 +499,7 @@ def _why_worse(deploy: Deploy, facts: Facts) -> str:
     undone = [name for name, each in facts.standings.items() if each.phase in (Phase.UNDONE, Phase.DROPPED)]
     if undone and not facts.standings[undone[0]].new_up and not facts.verdict.why_worse:
         return _NONE_PASSES
-    if undone or (deploy.switch.is_watched and deploy.step is not Step.RETIRE and facts.verdict.why_worse):
+    if undone or (deploy.switch.is_watched and deploy.step is not DeployStep.RETIRE and facts.verdict.why_worse):
         return deploy_words.worse(facts.verdict, _counts(deploy, facts))
     return ""
 
@@ -502,7 +515,7 @@ def _await(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy, commands=(LOOK,))
     problems = _why_not_up(deploy, facts, new)
     if not problems:
-        return Decision(replace(deploy, aftermath=Aftermath(new_serves=True)).at(Step.TRY, facts.now))
+        return Decision(replace(deploy, aftermath=Aftermath(new_serves=True)).at(DeployStep.TRY, facts.now))
     return _wait_for_new(_with_startup(deploy, facts, new), facts, new, problems)
 
 
@@ -570,7 +583,7 @@ def _try(deploy: Deploy, facts: Facts) -> Decision:
     rehearsed = replace(deploy, rehearsed=deploy_words.rehearsed(results))
     messages = tuple(deploy_words.of_rehearsal(results))
     commands = (Command(Verb.ADMIT),) if deploy.options.admits else ()
-    return Decision(rehearsed.at(Step.ARM, facts.now, Phase.READY), messages, commands)
+    return Decision(rehearsed.at(DeployStep.ARM, facts.now, Phase.READY), messages, commands)
 
 
 def _arm(deploy: Deploy, facts: Facts) -> Decision:
@@ -582,14 +595,14 @@ def _arm(deploy: Deploy, facts: Facts) -> Decision:
     slow_start_s = _slow_start_s(facts)
     if slow_start_s and deploy.old and not deploy.switch.holds_requests:
         message = f"both versions serve during the slow start of {slow_start_s:g} s"
-        return Decision(deploy.at(Step.WARM, facts.now, Phase.WARMING), (*messages, message))
-    return Decision(deploy.at(Step.SWITCH, facts.now, Phase.SWITCHED), messages)
+        return Decision(deploy.at(DeployStep.WARM, facts.now, Phase.WARMING), (*messages, message))
+    return Decision(deploy.at(DeployStep.SWITCH, facts.now, Phase.SWITCHED), messages)
 
 
 def _warm(deploy: Deploy, facts: Facts) -> Decision:
     if facts.silence or facts.now < deploy.since + _slow_start_s(facts):
         return _await_balancers(deploy, facts, _slow_start_s(facts))
-    return Decision(deploy.at(Step.SWITCH, facts.now, Phase.SWITCHED))
+    return Decision(deploy.at(DeployStep.SWITCH, facts.now, Phase.SWITCHED))
 
 
 def _switch(deploy: Deploy, facts: Facts) -> Decision:
@@ -600,7 +613,7 @@ def _switch(deploy: Deploy, facts: Facts) -> Decision:
     deploy = replace(deploy, pause=deploy.pause and deploy.pause.ended(facts.now))
     message = "the new version gets all requests" + (": watching them" if deploy.switch.is_watched else "")
     commands = (Command(Verb.SWITCHED),) if deploy.options.terms.awaits_approval else ()
-    return Decision(deploy.at(Step.WATCH, facts.now), (message,), commands)
+    return Decision(deploy.at(DeployStep.WATCH, facts.now), (message,), commands)
 
 
 def _await_balancers(deploy: Deploy, facts: Facts, extra_s: float = 0.0) -> Decision:
@@ -639,8 +652,8 @@ def _watch_in_silence(deploy: Deploy, facts: Facts) -> Decision:
 def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
     """Keep the new version, unless the rest of its project has yet to pass."""
     if deploy.options.terms.awaits_approval and not facts.engines.is_approved:
-        return Decision(deploy.at(Step.PASSED, facts.now), findings, (Command(Verb.PASSED),))
-    retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(Step.RETIRE, facts.now, Phase.KEPT)
+        return Decision(deploy.at(DeployStep.PASSED, facts.now), findings, (Command(Verb.PASSED),))
+    retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(DeployStep.RETIRE, facts.now, Phase.KEPT)
     old = [each for each in facts.engines.among(deploy.old) if each.is_running]
     if not old:
         return Decision(retire, findings)
@@ -663,7 +676,7 @@ def _retire(deploy: Deploy, facts: Facts) -> Decision:
     messages = ("not all are drained; they get their stop signal now",) if facts.problems else ()
     first_of_each_host = {container.host: container for container in reversed(old)}
     commands = (*_command(Verb.KEEP, list(first_of_each_host.values())), *_command(Verb.REMOVE, old))
-    return Decision(replace(deploy, exit_code=DONE).at(Step.END, facts.now), messages, commands or (LOOK,))
+    return Decision(replace(deploy, exit_code=DONE).at(DeployStep.END, facts.now), messages, commands or (LOOK,))
 
 
 # --- undoing -----------------------------------------------------------------------------------------------------
@@ -676,8 +689,8 @@ def _fail(deploy: Deploy, facts: Facts, *reasons: str) -> Decision:
     failed = replace(deploy, new=new, exit_code=FAILED, aftermath=aftermath, pause=pause)
     furthest = max(deploy.switch.phase, *(each.phase for each in facts.standings.values()), Phase.STARTING)
     if furthest is Phase.STARTING or deploy.switch.holds_requests:
-        return Decision(failed.at(Step.DROP, facts.now, Phase.DROPPED), reasons)
-    return Decision(failed.at(Step.UNDO, facts.now, max(Phase.UNDONE, deploy.switch.phase)), reasons)
+        return Decision(failed.at(DeployStep.DROP, facts.now, Phase.DROPPED), reasons)
+    return Decision(failed.at(DeployStep.UNDO, facts.now, max(Phase.UNDONE, deploy.switch.phase)), reasons)
 
 
 def _reject(deploy: Deploy, facts: Facts, verdict: str) -> Decision:
@@ -718,7 +731,7 @@ def _awaits_old(deploy: Deploy, facts: Facts) -> bool:
 def _undo(deploy: Deploy, facts: Facts) -> Decision:
     if facts.now < deploy.since + (SETTLE_S if _awaits_old(deploy, facts) else PAGE_LOAD_S):
         return Decision(deploy)
-    return Decision(deploy.at(Step.DROP, facts.now, Phase.DROPPED))
+    return Decision(deploy.at(DeployStep.DROP, facts.now, Phase.DROPPED))
 
 
 def _drop(deploy: Deploy, facts: Facts) -> Decision:
@@ -739,7 +752,7 @@ def _drop(deploy: Deploy, facts: Facts) -> Decision:
         return _leave(deploy, facts, FAILED, f"failed, and the new containers stay, since {facts.silence}")
     new = facts.engines.among(deploy.new)
     logs = _command(Verb.LOGS, () if deploy.is_recovery or facts.engines.is_interrupted else new)
-    return Decision(deploy.at(Step.END, facts.now), commands=(*logs, *_command(Verb.REMOVE, new)) or (LOOK,))
+    return Decision(deploy.at(DeployStep.END, facts.now), commands=(*logs, *_command(Verb.REMOVE, new)) or (LOOK,))
 
 
 def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
@@ -752,7 +765,7 @@ def _swap_back(deploy: Deploy, facts: Facts) -> Decision:
     is_up = any(standing.new_up for standing in standings) and not _why_broken(deploy, facts.engines)
     aftermath = replace(deploy.aftermath, new_serves=deploy.aftermath.new_serves and is_up)
     resuming = replace(deploy, aftermath=aftermath, startup=Startup(has_begun=False))
-    return Decision(resuming.at(Step.RESUME, facts.now), commands=(*logs, Command(Verb.RESTORE)))
+    return Decision(resuming.at(DeployStep.RESUME, facts.now), commands=(*logs, Command(Verb.RESTORE)))
 
 
 def _resume(deploy: Deploy, facts: Facts) -> Decision:
@@ -770,7 +783,7 @@ def _resume(deploy: Deploy, facts: Facts) -> Decision:
         return Decision(deploy, commands=(LOOK,))
     if not deploy.switch.holds_requests and not _awaits_old(deploy, facts):
         served = replace(deploy, pause=deploy.pause and deploy.pause.ended(facts.now), paths=_paths_of(deploy, old[0]))
-        return Decision(served.at(Step.RETRY_OLD, facts.now))
+        return Decision(served.at(DeployStep.RETRY_OLD, facts.now))
     return _wait_for_old(_with_startup(deploy, facts, alive), facts, alive)
 
 
@@ -790,7 +803,7 @@ def _retry_old(deploy: Deploy, facts: Facts) -> Decision:
 
 def _end_undo(deploy: Deploy, facts: Facts, old_failure: str) -> Decision:
     """The old version is blamed only if everything else is in order."""
-    ended = replace(deploy, switch=replace(deploy.switch, holds_requests=False)).at(Step.END, facts.now)
+    ended = replace(deploy, switch=replace(deploy.switch, holds_requests=False)).at(DeployStep.END, facts.now)
     if not old_failure or not deploy.expects_old or facts.silence or facts.engines.lost_hosts:
         return Decision(ended)
     ended = replace(ended, aftermath=replace(deploy.aftermath, old_failure=old_failure))
@@ -861,33 +874,33 @@ def _summary(deploy: Deploy, facts: Facts) -> Summary:
 
 def _end(deploy: Deploy, facts: Facts, exit_code: int, *messages: str) -> Decision:
     """End the deploy on the balancers too."""
-    return Decision(replace(deploy, exit_code=exit_code).at(Step.END, facts.now, Phase.OVER), messages)
+    return Decision(replace(deploy, exit_code=exit_code).at(DeployStep.END, facts.now, Phase.OVER), messages)
 
 
 def _leave(deploy: Deploy, facts: Facts, exit_code: int, cause: str) -> Decision:
     """Give up the lock, and have the balancers keep the version that goes out of the traffic."""
-    left = replace(deploy, switch=replace(deploy.switch, holder=""), exit_code=exit_code).at(Step.END, facts.now)
+    left = replace(deploy, switch=replace(deploy.switch, holder=""), exit_code=exit_code).at(DeployStep.END, facts.now)
     return Decision(left, (cause, "the next deploy clears up"))
 
 
-_STEPS: Final[Mapping[Step, Callable[[Deploy, Facts], Decision]]] = {
-    Step.LOCK: _lock,
-    Step.START: _start,
-    Step.TRY_OLD: _try_old,
-    Step.PAUSE: _pause,
-    Step.AWAIT: _await,
-    Step.TRY: _try,
-    Step.ARM: _arm,
-    Step.WARM: _warm,
-    Step.SWITCH: _switch,
-    Step.WATCH: _watch,
-    Step.PASSED: _pass,
-    Step.RETIRE: _retire,
-    Step.UNDO: _undo,
-    Step.DROP: _drop,
-    Step.RESUME: _resume,
-    Step.RETRY_OLD: _retry_old,
-    Step.END: _finish,
+_STEPS: Final[Mapping[DeployStep, Callable[[Deploy, Facts], Decision]]] = {
+    DeployStep.LOCK: _lock,
+    DeployStep.START: _start,
+    DeployStep.TRY_OLD: _try_old,
+    DeployStep.PAUSE: _pause,
+    DeployStep.AWAIT: _await,
+    DeployStep.TRY: _try,
+    DeployStep.ARM: _arm,
+    DeployStep.WARM: _warm,
+    DeployStep.SWITCH: _switch,
+    DeployStep.WATCH: _watch,
+    DeployStep.PASSED: _pass,
+    DeployStep.RETIRE: _retire,
+    DeployStep.UNDO: _undo,
+    DeployStep.DROP: _drop,
+    DeployStep.RESUME: _resume,
+    DeployStep.RETRY_OLD: _retry_old,
+    DeployStep.END: _finish,
 }
 
 

@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.errors import SerfError
 from rosterd.model import Member, Running
 from rosterd.model.counters import NOTHING, Reading, Sample
@@ -52,7 +52,7 @@ class CanaryWatch:
 
     def __init__(
         self,
-        rollout: Rollout,
+        rollout: EditRollout,
         haproxy: HAProxyState,
         membership: Membership,
         served: Callable[[], ServersByBackend],

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.policy import ServersByBackend
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import SharedState
@@ -37,7 +37,7 @@ class LoopAccess:
 class SteeringController:
     """Implements `TrafficSteering` of `reconcile/features`."""
 
-    def __init__(self, rollout: Rollout, state: SharedState, feed: CounterFeed, loop: LoopAccess) -> None:
+    def __init__(self, rollout: EditRollout, state: SharedState, feed: CounterFeed, loop: LoopAccess) -> None:
         self._rollout, self._state, self._loop = rollout, state, loop
         state_dir = rollout.last_good_or_candidate.settings.proxy.state_dir
         wake_for_operator = partial(loop.wake, "operator")

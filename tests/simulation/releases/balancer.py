@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 
-from rosterd.releases.deploy import LOOK, Deploy, Facts, Step, advance, paths_to_try
+from rosterd.releases.deploy import LOOK, Deploy, DeployStep, Facts, advance, paths_to_try
 from rosterd.releases.deploy_state import OF_PROJECT, first_state, state_in, token_of
 from rosterd.releases.findings import Notes, Worse
 from rosterd.releases.rehearsal import Tried
@@ -197,10 +197,10 @@ class Balancer:
         members = {container.ref: alive[container.id] for container in engines.running if container.id in alive}
         identities = {ref: member.identity for ref, member in members.items()}
         switch = deploy.switch
-        if deploy.step is Step.LOCK:
+        if deploy.step is DeployStep.LOCK:
             switch = replace(switch, old=frozenset(identities.values()))
         answer = self._hear(switch)
-        awaited = [members[ref] for ref in deploy.new if ref in members and deploy.step is Step.AWAIT]
+        awaited = [members[ref] for ref in deploy.new if ref in members and deploy.step is DeployStep.AWAIT]
         return Facts(
             self._scheduler.now,
             engines,

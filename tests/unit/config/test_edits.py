@@ -15,7 +15,7 @@ from structlog.typing import EventDict
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.errors import RenderFailed
 from rosterd.settings import Settings
@@ -43,7 +43,7 @@ class Editor:
         self.sources = Sources(self.settings, self.template)
         text = self.sources.template_files()
         self.good = blueprint_of(self.sources.settings(), text.template())
-        self.rollout = Rollout(self.good, None)
+        self.rollout = EditRollout(self.good, None)
         self.rollout.prove(self.good, 0.0)
         self.edits = Edits(self.rollout, self.sources, text, self.watch, combine_in_process, lambda: self.now)
 

@@ -11,7 +11,7 @@ from rosterd.config.files import Sources
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.settings import ProxySettings, Settings
 from testbed.shipped import SHIPPED_SOURCE
@@ -40,7 +40,7 @@ def renderer() -> Iterator[RecordingRenderer]:
     made.close()
 
 
-async def start(directory: Path, source: str, renderer: Renderer) -> Rollout:
+async def start(directory: Path, source: str, renderer: Renderer) -> EditRollout:
     """Start with this text in the file `t.j2` and `GOOD` as the last good template."""
     (directory / "t.j2").write_text(source, encoding="utf-8")
     settings = Settings(proxy=ProxySettings(state_dir=directory))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import MIN_LIFE_S, Applied, Rejected, Rollout
+from rosterd.config.rollout import MIN_LIFE_S, Applied, EditRollout, Rejected
 from rosterd.settings import Settings
 from tests.support.loop import blueprint
 
@@ -13,14 +13,14 @@ SHORT, LONG = MIN_LIFE_S - 0.1, MIN_LIFE_S
 BEFORE, EDITED, NEXT = (blueprint(Settings(), f"# {name}\n") for name in ("before", "edited", "next"))
 
 
-def edited(before: ConfigRevision | None = BEFORE) -> Rollout:
+def edited(before: ConfigRevision | None = BEFORE) -> EditRollout:
     """Return a rollout whose edit was proven at 1000 s."""
-    rollout = Rollout(EDITED, before)
+    rollout = EditRollout(EDITED, before)
     rollout.prove(EDITED, 1000.0)
     return rollout
 
 
-def after_lives(rollout: Rollout, *seconds: float) -> ConfigRevision | None:
+def after_lives(rollout: EditRollout, *seconds: float) -> ConfigRevision | None:
     """Return the revision to restore after the last exit of HAProxy. Its first life begins with the edit."""
     now, found = 1000.0, None
     for life in seconds:

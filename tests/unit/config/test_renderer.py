@@ -14,7 +14,7 @@ import pytest
 
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer, combine_edit
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import MAX_FRAME, Template
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import variables
@@ -158,7 +158,7 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
 @pytest.mark.parametrize("added", ["", "maxconn 1\n"], ids=["settings", "template"])
 async def test_edit_starts_no_python(renderer, monkeypatch, added):
     """The start would take most of the time of an edit."""
-    rollout = Rollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
+    rollout = EditRollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
     monkeypatch.setattr("sys.executable", "/nowhere")
     edited = Template("t.j2", MARK + added)
     combined = await combine_edit(renderer, rollout, Settings(), edited)
@@ -181,7 +181,7 @@ async def test_endless_edit_runs_beside_the_applied_template_and_leaves_no_proce
     applied = await renderer.revision(Settings(), Template("t.j2", MARK))
     endless = Template("t.j2", "{{ 9 ** (9 ** 9) }}")
     await until(lambda: not copies())  # those of earlier edits
-    edit = asyncio.create_task(combine_edit(renderer, Rollout(applied, None), Settings(), endless))
+    edit = asyncio.create_task(combine_edit(renderer, EditRollout(applied, None), Settings(), endless))
     await until(copies)
     assert await renderer.revision(Settings(), applied.template) == applied
     (copy,) = copies()
@@ -198,7 +198,7 @@ async def test_endless_edit_runs_beside_the_applied_template_and_leaves_no_proce
 async def test_edit_is_tried_although_the_process_was_killed(renderer):
     renderer.close()
     others = set(rendering_processes(os.getpid()))
-    rollout = Rollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
+    rollout = EditRollout(await renderer.revision(Settings(), Template("t.j2", MARK)), None)
     (process,) = set(rendering_processes(os.getpid())) - others
     os.kill(process, signal.SIGKILL)
     edited = Template("t.j2", f"{MARK}maxconn 1\n")

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 import pytest
 
 from rosterd.config.revision import ConfigRevision, is_of_revision, template_servers_in
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
@@ -54,7 +54,7 @@ class TestBlueprint:
         source = template("a").source
         kept = blueprint_of(Settings(), compile_template(source, "last-good.cfg.j2"))
         assert kept == A
-        assert Rollout(A, kept).last_good is None
+        assert EditRollout(A, kept).last_good is None
 
     def test_template_that_cannot_be_rendered_is_an_error(self) -> None:
         """The error names the file and the line."""

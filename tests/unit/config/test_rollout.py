@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.settings import Settings
 from tests.support.rendering import blueprint_of, compile_template
@@ -25,9 +25,9 @@ def blueprint(source: str) -> ConfigRevision:
 A, B, C = map(blueprint, "abc")
 
 
-def proven() -> Rollout:
+def proven() -> EditRollout:
     """Return a rollout with A in force and no candidate."""
-    rollout = Rollout(A, None)
+    rollout = EditRollout(A, None)
     rollout.prove(A, 0.0)
     return rollout
 
@@ -37,28 +37,28 @@ class TestStart:
 
     def test_candidate_is_used_if_there_is_no_other_blueprint(self) -> None:
         """There is nothing else to use."""
-        rollout = Rollout(A, None)
+        rollout = EditRollout(A, None)
         assert (rollout.in_force(0), rollout.newest, rollout.last_good) == (A, A, None)
 
     def test_candidate_is_tried_beside_a_good_blueprint(self) -> None:
         """The file was edited while the daemon was stopped."""
-        rollout = Rollout(B, A)
+        rollout = EditRollout(B, A)
         assert (rollout.in_force(0), rollout.newest, rollout.last_good) == (B, B, A)
 
     def test_candidate_equal_to_the_good_blueprint_has_to_be_proven_again(self) -> None:
         """There is no other blueprint to fall back to."""
-        rollout = Rollout(A, blueprint("a"))
+        rollout = EditRollout(A, blueprint("a"))
         assert (rollout.in_force(0), rollout.last_good, rollout.candidate) == (A, None, A)
 
     def test_rejected_candidate_stays_in_force_without_a_good_blueprint(self) -> None:
         """HAProxy itself may be the cause, and there is nothing else to use."""
-        rollout = Rollout(A, None)
+        rollout = EditRollout(A, None)
         rollout.reject(A, "refused")
         assert (rollout.in_force(0), rollout.newest, rollout.rejected) == (A, A, None)
 
     def test_candidate_without_a_good_blueprint_cannot_be_shelved(self) -> None:
         """There is no blueprint to use meanwhile."""
-        rollout = Rollout(A, None)
+        rollout = EditRollout(A, None)
         rollout.shelve(A, until=10, error="the reload failed")
         assert rollout.in_force(0) == A
         assert rollout.retry_at is None
@@ -249,7 +249,7 @@ def test_a_blueprint_is_always_in_force(
 
     A refused candidate is not in force if there is a good blueprint.
     """
-    rollout = Rollout(candidate, good)
+    rollout = EditRollout(candidate, good)
     for now, step in enumerate(taken):
         tried = rollout.in_force(now)
         match step:
@@ -272,7 +272,7 @@ class TestErrors:
 
     def test_error_of_the_file_hides_that_of_the_candidate(self) -> None:
         """No event of the candidate clears the error of the file."""
-        rollout = Rollout(B, A)
+        rollout = EditRollout(B, A)
         rollout.shelve(B, until=10, error="the reload failed")
         rollout.refuse("the file is broken")
         assert rollout.error == "the file is broken"
@@ -284,21 +284,21 @@ class TestErrors:
 
     def test_confirmed_good_blueprint_clears_the_error(self) -> None:
         """The files match the blueprint in force again."""
-        rollout = Rollout(B, A)
+        rollout = EditRollout(B, A)
         rollout.reject(B, "refused")
         rollout.confirm(A)
         assert rollout.error == ""
 
     def test_retry_puts_the_shelved_candidate_in_force(self) -> None:
         """A rejected blueprint may be proposed again too."""
-        rollout = Rollout(B, A)
+        rollout = EditRollout(B, A)
         rollout.shelve(B, until=10, error="the reload failed")
         rollout.retry()
         assert rollout.in_force(0) == B
 
     def test_repeated_edit_is_tried_again_after_it_was_undone(self) -> None:
         """The daemon logs its error again."""
-        rollout = Rollout(B, A)
+        rollout = EditRollout(B, A)
         rollout.reject(B, "refused")
         rollout.confirm(B)
         assert rollout.rejected == B

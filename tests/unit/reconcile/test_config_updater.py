@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
@@ -69,7 +69,7 @@ class Rig:
 
     def __init__(self, directory: Path) -> None:
         self.now = 100.0
-        self.rollout = Rollout(GOOD.revision, None)
+        self.rollout = EditRollout(GOOD.revision, None)
         self.rollout.prove(GOOD.revision, 0.0)
         self.file, self.check = ConfigFile(directory / "haproxy.cfg", directory), ScriptedCheck()
         self.master = FailingMaster()

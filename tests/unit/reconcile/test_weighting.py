@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.model import EnableChecks, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput
@@ -45,7 +45,7 @@ def service_with_failures(service: ServiceSettings, servers: int, failing: int) 
         agent=AgentState(0.0),
         membership=Membership(),
         haproxy=haproxy,
-        rollout=Rollout(blueprint, None),
+        rollout=EditRollout(blueprint, None),
         feed=CounterFeed(HAProxySocket(Path("none"), 1.0), haproxy, float),
         round_trips=no_round_trips,
         own_check=passes,

@@ -18,9 +18,9 @@ from rosterd.releases.deploy import (
     PAGE_LOAD_S,
     REFUSED,
     SETTLE_S,
+    DeployStep,
     Facts,
     Options,
-    Step,
     advance,
     begin,
 )
@@ -127,7 +127,7 @@ class Run:
         world, standings, conflict = self.world, {}, None
         for name, balancer in world.balancers.items():
             if not balancer.is_silent and not (
-                conflict and not conflict.is_abandoned and self.deploy.step is Step.LOCK
+                conflict and not conflict.is_abandoned and self.deploy.step is DeployStep.LOCK
             ):
                 refusal = balancer.hear(self.deploy.switch, world.now)
                 conflict = gravest(filter(None, (conflict, refusal)))
@@ -185,16 +185,16 @@ def test_all_hosts_keep_or_drop_a_version_together():
 
 
 def test_old_version_keeps_its_files_for_a_page_load_after_the_shortest_watch():
-    run = Run(World(), "2", watch_s=1).until(Step.WATCH)
+    run = Run(World(), "2", watch_s=1).until(DeployStep.WATCH)
     switched_at = run.deploy.since
-    assert run.until(Step.RETIRE).deploy.since >= switched_at + PAGE_LOAD_S
+    assert run.until(DeployStep.RETIRE).deploy.since >= switched_at + PAGE_LOAD_S
 
 
 @pytest.mark.parametrize("has_died", [False, True])
 @pytest.mark.parametrize(("is_approved", "version"), [(True, "2"), (False, "1")])
 def test_site_of_a_project_keeps_both_versions_until_the_project_is_decided(is_approved, version, has_died):
     world = World()
-    run = Run(world, "2", terms=OF_PROJECT).until(Step.PASSED)
+    run = Run(world, "2", terms=OF_PROJECT).until(DeployStep.PASSED)
     for _ in range(300):
         run.step()
     assert world.running_versions == ["1", "1", "2", "2"]
@@ -207,7 +207,7 @@ def test_site_of_a_project_keeps_both_versions_until_the_project_is_decided(is_a
 
 def test_interrupt_while_requests_are_held_starts_nothing():
     world = World()
-    run = Run(world, "2", terms=OF_PROJECT, stops_first=True).until(Step.PAUSE)
+    run = Run(world, "2", terms=OF_PROJECT, stops_first=True).until(DeployStep.PAUSE)
     run.is_interrupted = True
     assert (run.finish(), sorted(world.versions.values())) == (FAILED, ["1", "1"])
 
@@ -219,7 +219,7 @@ def test_rollback_runs_no_migration_and_needs_no_running_container():
     assert (Run(world, "0", is_rollback=True).finish(), world.running_versions, world.migrations) == (DONE, ["0"], 0)
 
 
-@pytest.mark.parametrize("step", [Step.START, Step.AWAIT, Step.SWITCH])
+@pytest.mark.parametrize("step", [DeployStep.START, DeployStep.AWAIT, DeployStep.SWITCH])
 def test_second_run_is_refused_and_names_the_first(step):
     world = World()
     first, second = Run(world, "2").until(step), Run(world, "3")
@@ -232,20 +232,25 @@ def test_second_run_is_refused_and_names_the_first(step):
 
 @pytest.mark.parametrize(
     ("step", "version", "previous"),
-    [(Step.TRY, "2", "1"), (Step.WATCH, "2", "2"), (Step.WATCH, "bad", "1"), (Step.RETIRE, "2", "2")],
+    [
+        (DeployStep.TRY, "2", "1"),
+        (DeployStep.WATCH, "2", "2"),
+        (DeployStep.WATCH, "bad", "1"),
+        (DeployStep.RETIRE, "2", "2"),
+    ],
 )
 def test_next_run_finishes_or_undoes_one_that_was_killed(step, version, previous):
     world = World()
-    killed = Run(world, version).until(Step.SWITCH if version == "bad" else step)
+    killed = Run(world, version).until(DeployStep.SWITCH if version == "bad" else step)
     killed.facts()
     assert (Run(world, "3").finish(), world.running_versions, world.kept) == (DONE, ["3", "3"], {0: previous})
 
 
 def test_run_that_has_lost_its_lock_touches_nothing():
     world = World()
-    suspended = Run(world, "2").until(Step.WATCH)
+    suspended = Run(world, "2").until(DeployStep.WATCH)
     world.now += LEASE_S
-    other = Run(world, "3").until(Step.ARM)
+    other = Run(world, "3").until(DeployStep.ARM)
     before = dict(world.containers)
     assert (suspended.finish(), world.containers) == (FAILED, before)
     assert other.finish() == DONE
@@ -253,33 +258,35 @@ def test_run_that_has_lost_its_lock_touches_nothing():
 
 def test_new_version_stays_if_the_old_one_is_gone():
     world = World()
-    run = Run(world, "bad").until(Step.SWITCH)
+    run = Run(world, "bad").until(DeployStep.SWITCH)
     world.containers = {ref: each for ref, each in world.containers.items() if ref in run.deploy.new}
     assert (run.finish(), world.running_versions) == (FAILED, ["bad", "bad"])
 
 
-@pytest.mark.parametrize("step", [Step.UNDO, Step.DROP, Step.RESUME])
+@pytest.mark.parametrize("step", [DeployStep.UNDO, DeployStep.DROP, DeployStep.RESUME])
 @pytest.mark.parametrize(
     ("fate", "is_awaited"),
     [(None, False), ({"is_running": False}, False), ({"is_restarting": True}, False), ({}, True)],
 )
 def test_way_back_awaits_only_old_containers_that_run(step, fate, is_awaited):
-    run = Run(World(), "2").until(Step.WATCH)
+    run = Run(World(), "2").until(DeployStep.WATCH)
     deploy, facts = run.deploy.at(step, run.world.now - SETTLE_S / 2), run.facts()
     old = [] if fate is None else [replace(container, **fate) for container in facts.engines.among(deploy.old)]
     facts = replace(facts, engines=Engines(tuple(old)), standings={"lb1": Standing(Phase.UNDONE, is_settled=False)})
     assert (advance(deploy, facts).deploy.step is step) == is_awaited
 
 
-@pytest.mark.parametrize("step", [Step.START, Step.AWAIT, Step.ARM, Step.WATCH, Step.RETIRE, Step.END])
+@pytest.mark.parametrize(
+    "step", [DeployStep.START, DeployStep.AWAIT, DeployStep.ARM, DeployStep.WATCH, DeployStep.RETIRE, DeployStep.END]
+)
 def test_only_a_version_on_trial_is_switched_back(step):
     way_back = Run(World(), "2").until(step).deploy.way_back
-    assert (way_back and way_back.phase) == (Phase.UNDONE if step in (Step.ARM, Step.WATCH) else None)
+    assert (way_back and way_back.phase) == (Phase.UNDONE if step in (DeployStep.ARM, DeployStep.WATCH) else None)
 
 
 def test_host_that_fails_leaves_the_others_on_the_old_version():
     world = World(hosts=2)
-    run = Run(world, "2").until(Step.WATCH)
+    run = Run(world, "2").until(DeployStep.WATCH)
     world.lost.add(1)
     assert run.finish() == FAILED
     world.lost.clear()
@@ -291,7 +298,7 @@ def test_host_that_fails_leaves_the_others_on_the_old_version():
 def test_version_is_not_blamed_for_a_host_that_is_cut_off(lost):
     """Requests fail seconds before Docker or Serf notices."""
     world = World(hosts=2)
-    run = Run(world, "bad").until(Step.UNDO).until(Step.DROP)
+    run = Run(world, "bad").until(DeployStep.UNDO).until(DeployStep.DROP)
     world.lost |= {1} if lost == "engine" else set()
     facts = run.facts()
     if lost == "member":
@@ -303,18 +310,18 @@ def test_version_is_not_blamed_for_a_host_that_is_cut_off(lost):
 
 @pytest.mark.parametrize("new_up", [0, 1])
 def test_balancer_is_blamed_only_if_it_has_a_healthy_server_to_switch_to(new_up):
-    run = Run(World(), "2").until(Step.SWITCH)
+    run = Run(World(), "2").until(DeployStep.SWITCH)
     late = {"lb1": Standing(Phase.SWITCHED, is_settled=False, old_up=2, new_up=new_up)}
     decision = advance(run.deploy, replace(run.facts(), standings=late, now=run.world.now + 60))
-    assert decision.deploy.step is Step.UNDO
+    assert decision.deploy.step is DeployStep.UNDO
     assert ("lb1" in " ".join((*decision.messages, decision.deploy.verdict))) == bool(new_up)
 
 
 def test_older_balancer_is_steered_by_tags():
-    deploy = replace(Run(World(), "2").until(Step.WATCH).deploy, older_balancers=("lb0",), has_drained_old=True)
-    assert replace(deploy, step=Step.RETIRE).wanted_states == dict.fromkeys(deploy.old, AdminState.DRAIN)
+    deploy = replace(Run(World(), "2").until(DeployStep.WATCH).deploy, older_balancers=("lb0",), has_drained_old=True)
+    assert replace(deploy, step=DeployStep.RETIRE).wanted_states == dict.fromkeys(deploy.old, AdminState.DRAIN)
     undone = dict.fromkeys(deploy.old, AdminState.READY) | dict.fromkeys(deploy.new, AdminState.DRAIN)
-    assert replace(deploy, step=Step.UNDO).wanted_states == undone
+    assert replace(deploy, step=DeployStep.UNDO).wanted_states == undone
 
 
 @pytest.mark.seeded
@@ -432,12 +439,12 @@ def test_balancer_of_0_4_0_is_understood():
 
 @pytest.mark.parametrize("watched_s", [50, 500])
 def test_missed_answer_does_not_end_the_watch(watched_s):
-    run = Run(World(), "2").until(Step.WATCH)
+    run = Run(World(), "2").until(DeployStep.WATCH)
     run.world.now += watched_s
     run.world.balancers["lb1"].is_silent = True
     for _ in range(5):
         run.step()
-    assert run.deploy.step is Step.WATCH
+    assert run.deploy.step is DeployStep.WATCH
     assert "lb1" in run.messages[-1]
 
 
@@ -452,7 +459,7 @@ def test_missed_answer_does_not_end_the_watch(watched_s):
 )
 def test_slow_balancer_is_blamed_only_if_nothing_speaks_against_the_app(earlier, last, blamed):
     """`earlier` and `last` are the findings of the balancers that respond in time."""
-    run = Run(World(), "2").until(Step.AWAIT)
+    run = Run(World(), "2").until(DeployStep.AWAIT)
     while not run.deploy.switch.new:
         run.step()
 

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.model.counters import BACKEND, Counters
 from rosterd.model.running import WAIT_SERVER
-from rosterd.releases.deploy import Deploy, Facts, Options, Step, advance
+from rosterd.releases.deploy import Deploy, DeployStep, Facts, Options, advance
 from rosterd.releases.evidence import History
 from rosterd.releases.pause import Cost, Pause
 from rosterd.releases.standing import Standing
@@ -18,8 +18,8 @@ from rosterd_node.deploy_protocol import Command, Container, Engines, Verb
 OLD, NEW = Container(0, "old", "app-1"), Container(0, "new", "app-2")
 SWITCH = Switch("id", "shop/app", "holder", "ann", old=frozenset({"old"}), new=frozenset({"new"}), holds_requests=True)
 OPTIONS = Options(SWITCH, stops_first=True, start_s=180, admits=True)
-AWAITING = Deploy(OPTIONS, SWITCH, 0, Step.AWAIT, (OLD.ref,), (NEW.ref,), pause=Pause(0), expects_old=True)
-RESUMING = AWAITING.at(Step.RESUME, 0, Phase.DROPPED)
+AWAITING = Deploy(OPTIONS, SWITCH, 0, DeployStep.AWAIT, (OLD.ref,), (NEW.ref,), pause=Pause(0), expects_old=True)
+RESUMING = AWAITING.at(DeployStep.RESUME, 0, Phase.DROPPED)
 
 
 def facts_of(container, status=200, **engines):
@@ -53,7 +53,7 @@ def next_step(deploy, facts):
 )
 def test_time_after_which_a_start_has_failed(status, health, start_period_s, seconds):
     failed = next_step(AWAITING, facts_of(replace(NEW, health=health, start_period_s=start_period_s), status))
-    assert (failed.step, failed.aftermath.new_serves) == (Step.DROP, False)
+    assert (failed.step, failed.aftermath.new_serves) == (DeployStep.DROP, False)
     assert seconds <= failed.since <= seconds + 1
 
 
@@ -71,7 +71,7 @@ def test_requests_are_held_until_the_client_has_admitted_them(has_failed, phase)
 def test_new_version_that_crashes_after_its_health_check_does_not_serve():
     crashed = facts_of(replace(NEW, restarts=1))
     resuming = next_step(next_step(next_step(AWAITING, facts_of(NEW)), crashed), crashed)
-    assert (resuming.step, resuming.aftermath.new_serves) == (Step.RESUME, False)
+    assert (resuming.step, resuming.aftermath.new_serves) == (DeployStep.RESUME, False)
 
 
 @pytest.mark.parametrize(("health", "is_held"), [("starting", True), ("healthy", False)])
@@ -92,7 +92,7 @@ def test_old_version_has_to_pass_its_healthcheck_too(health, is_held):
 )
 def test_old_version_that_does_not_return_is_found_soon(facts, is_to_blame, has_served):
     ended = next_step(replace(RESUMING, expects_old=has_served), facts)
-    assert (ended.step, bool(ended.aftermath.old_failure)) == (Step.END, is_to_blame and has_served)
+    assert (ended.step, bool(ended.aftermath.old_failure)) == (DeployStep.END, is_to_blame and has_served)
     assert ended.since < 10
 
 

@@ -104,7 +104,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Ledger:
+class OrderLedger:
     """The dealings with the CA at `directory`; `account` is a digest of the account's key and settings."""
 
     directory: str = ""

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import structlog
 
 from rosterd.certificates.acme import dns_hook, outcomes
-from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, WEEK_S, Failure, Ledger, Order, Record, Scope, without
+from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, WEEK_S, Failure, Order, OrderLedger, Record, Scope, without
 from rosterd.certificates.acme.names import names_of
-from rosterd.certificates.acme.schedule import Issued, Job, Peers, Schedule, Step, stagger_s
+from rosterd.certificates.acme.schedule import Issued, Job, OrderStep, Peers, Schedule, stagger_s
 from rosterd.certificates.acme.survey import CHECK_INTERVALS_S, PEER_INTERVALS_S, Ask, Survey, ask_peers
 from rosterd.certificates.automatic import Automatic
 from rosterd.certificates.changes import Certificate, utc_time, wildcard_of
@@ -81,8 +81,8 @@ class AcmeManager:
         self._issued: Mapping[str, Issued] = {}
         self._unsaved: set[str] = set()
         self._offered = Automatic()
-        self._ledger = Ledger()
-        self._saved: Ledger | None = None
+        self._ledger = OrderLedger()
+        self._saved: OrderLedger | None = None
         """The ledger as it is stored; None until it has been read."""
         self._key: AccountKey | None = None
         self._key_stamp: Stamp = ()
@@ -243,12 +243,12 @@ class AcmeManager:
             if self._client is None:
                 self._client = await self._ask(partial(_connect, schedule.settings, key))
             client = self._client
-            if job.step is Step.GET_ADVICE:
+            if job.step is OrderStep.GET_ADVICE:
                 issued = self._issued[name]
                 advice = await self._ask(partial(client.advice, issued.certificate))
                 self._issued = {**self._issued, name: replace(issued, advice=advice.after(issued.advice))}
                 self._ledger = self._ledger.ca_responded()
-            elif job.step is Step.CONTINUE:
+            elif job.step is OrderStep.CONTINUE:
                 result = await self._ask(
                     partial(client.advance, name, self._ledger.orders[name], by_dns=schedule.by_dns(name))
                 )
@@ -257,7 +257,7 @@ class AcmeManager:
                 self._note_result(name, result, self._updated(schedule))
             else:
                 await self._save(store, outcomes.charged(schedule, name))
-                replaced = self._issued[name].certificate if job.step is Step.RENEW else None
+                replaced = self._issued[name].certificate if job.step is OrderStep.RENEW else None
                 order = await self._ask(partial(client.place, name, replaced))
                 self._ledger = outcomes.placed(self._updated(schedule), name, order)
             self._note_ca_time(client)
@@ -435,7 +435,7 @@ class AcmeManager:
             self._issued = without(self._issued, name)
             self._offer()
 
-    async def _save(self, store: Store, ledger: Ledger) -> None:
+    async def _save(self, store: Store, ledger: OrderLedger) -> None:
         """Certificates come first: until they are stored, the stored ledger has their orders."""
         for name in sorted(self._unsaved):
             await self._on_disk(partial(store.save_certificate, name, self._issued[name]))

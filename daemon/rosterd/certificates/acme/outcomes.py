@@ -13,8 +13,8 @@ from rosterd.certificates.acme.ledger import (
     WEEK_S,
     Backoff,
     Failure,
-    Ledger,
     Order,
+    OrderLedger,
     Record,
     Scope,
     without,
@@ -45,7 +45,7 @@ ADD_AGAIN_AFTER_S: Final = 20.0
 MAX_COLLISIONS: Final = 2 * MAX_BALANCERS
 
 
-def charged(schedule: Schedule, name: str) -> Ledger:
+def charged(schedule: Schedule, name: str) -> OrderLedger:
     """Count an order. This precedes the request, whose response may be lost."""
     ledger, now = schedule.ledger, schedule.now
     ledger = replace(ledger, order_budget=ledger.order_budget.charged(now, schedule.order_rate))
@@ -54,13 +54,13 @@ def charged(schedule: Schedule, name: str) -> Ledger:
     return ledger
 
 
-def placed(schedule: Schedule, name: str, order: Order) -> Ledger:
+def placed(schedule: Schedule, name: str, order: Order) -> OrderLedger:
     """Note a new order, with what was known about its name."""
     order = replace(order, evidence=schedule.evidence(name), is_trial=schedule.is_trial(name))
     return schedule.ledger.with_order(name, order)
 
 
-def issued(schedule: Schedule, name: str) -> Ledger:
+def issued(schedule: Schedule, name: str) -> OrderLedger:
     """Note a certificate that the schedule does not have yet."""
     ledger = _validated(schedule, name)
     ledger = replace(ledger, collisions=without(ledger.collisions, name))
@@ -71,7 +71,7 @@ def issued(schedule: Schedule, name: str) -> Ledger:
     return replace(ledger, domain_budgets={**ledger.domain_budgets, domain: budget})
 
 
-def collided(schedule: Schedule, name: str) -> Ledger:
+def collided(schedule: Schedule, name: str) -> OrderLedger:
     """Note that another balancer has finalized the order, which the CA had given to both.
 
     The next order follows at once, and is free: the name is validated, and to the CA it is now a renewal.
@@ -84,7 +84,7 @@ def collided(schedule: Schedule, name: str) -> Ledger:
     return replace(ledger, order_budget=budget, collisions={**ledger.collisions, name: collisions})
 
 
-def failed(schedule: Schedule, name: str, failure: Failure) -> Ledger:
+def failed(schedule: Schedule, name: str, failure: Failure) -> OrderLedger:
     """Note a failure. The name's order stays open unless the CA has refused it."""
     ledger, now = schedule.ledger, schedule.now
     if failure.scope is Scope.CA:
@@ -139,7 +139,7 @@ def after_lookup(schedule: Schedule, order: Order, record: Record, servers: Mapp
     return replace(order, was_seen=False, poll_at=max(order.poll_at, schedule.now + LOOK_UP_EVERY_S))
 
 
-def _validated(schedule: Schedule, name: str) -> Ledger:
+def _validated(schedule: Schedule, name: str) -> OrderLedger:
     """Close an order that has led to a certificate. A trial that succeeds makes room for the next one."""
     ledger = schedule.ledger
     if ledger.orders[name].is_trial:

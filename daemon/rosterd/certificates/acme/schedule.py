@@ -20,7 +20,7 @@ from functools import cached_property
 from typing import Final
 
 from rosterd.certificates.acme.budget import Budget, Rate
-from rosterd.certificates.acme.ledger import HOUR_S, WEEK_S, Ledger, Record
+from rosterd.certificates.acme.ledger import HOUR_S, WEEK_S, OrderLedger, Record
 from rosterd.certificates.acme.names import domain_of, why_not_ordered
 from rosterd.certificates.changes import Certificate, CertificateFile, covers, wildcard_of
 from rosterd.model import Balancers
@@ -115,7 +115,7 @@ class State(Enum):
     FILE = "file"
 
 
-class Step(Enum):
+class OrderStep(Enum):
     """What to ask of the CA, the most urgent first."""
 
     CONTINUE = 0
@@ -126,7 +126,7 @@ class Step(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    step: Step
+    step: OrderStep
     name: str
     due_at: float
 
@@ -155,7 +155,7 @@ class Schedule:
     names: Mapping[str, float] = field(default_factory=dict)
     """The wanted names, each with the time since which it is wanted."""
     issued: Mapping[str, Issued] = field(default_factory=dict)
-    ledger: Ledger = field(default_factory=Ledger)
+    ledger: OrderLedger = field(default_factory=OrderLedger)
     files: tuple[CertificateFile, ...] = ()
     """The operator's certificates."""
     served: Mapping[str, CertificateFile] = field(default_factory=dict)
@@ -244,20 +244,20 @@ class Schedule:
                 continue
             yield self._order_job(name)
             if self.is_renewal(name) and self.now < self.issued[name].renew_at(self.now):
-                yield Job(Step.GET_ADVICE, name, max(self.issued[name].advice.ask_at, self.ledger.ca.until))
+                yield Job(OrderStep.GET_ADVICE, name, max(self.issued[name].advice.ask_at, self.ledger.ca.until))
 
     def _order_job(self, name: str) -> Job:
         allowed_at = self._allowed_at(name)
         if order := self.ledger.orders.get(name):
-            return Job(Step.CONTINUE, name, max(allowed_at, order.poll_at))
-        step = Step.RENEW if self.is_renewal(name) else Step.ORDER
+            return Job(OrderStep.CONTINUE, name, max(allowed_at, order.poll_at))
+        step = OrderStep.RENEW if self.is_renewal(name) else OrderStep.ORDER
         return Job(
             step, name, max(self._turn_at(name), allowed_at, self._order_room_at(name), self._domain_room_at(name))
         )
 
     def _urgency(self, job: Job) -> tuple[float, ...]:
         failures = self.ledger.backoff_of(job.name).failures
-        expires_at = self.issued[job.name].certificate.expires_at if job.step is Step.RENEW else 0.0
+        expires_at = self.issued[job.name].certificate.expires_at if job.step is OrderStep.RENEW else 0.0
         return max(job.due_at, self.now), job.step.value, failures, expires_at
 
     def _needed_at(self, name: str) -> float:

@@ -3,7 +3,7 @@
 | file                    | content                                                                  |
 |-------------------------|--------------------------------------------------------------------------|
 | `account.key`           | the account key, unless the settings name one                            |
-| `ledger.json`           | the format version and the `Ledger` of the present CA                    |
+| `ledger.json`           | the format version and the `OrderLedger` of the present CA                    |
 | `certificates/NAME.pem` | a line of JSON with the format version, then certificate, chain and key  |
 | `other-cas/HOST-DIGEST` | the ledger and the replaced certificates of a CA that was used before    |
 
@@ -31,7 +31,7 @@ from pydantic import TypeAdapter
 from rosterd import compat
 from rosterd.certificates.acme.account import AccountKey, configured_key, new_private_key, read_account_key
 from rosterd.certificates.acme.budget import Budget
-from rosterd.certificates.acme.ledger import Ledger
+from rosterd.certificates.acme.ledger import OrderLedger
 from rosterd.certificates.acme.names import domain_of
 from rosterd.certificates.acme.schedule import Issued
 from rosterd.certificates.changes import BadCertificate
@@ -43,7 +43,7 @@ log = structlog.get_logger(__name__)
 
 VERSION: Final = 1
 
-_LEDGER = TypeAdapter(Ledger)
+_LEDGER = TypeAdapter(OrderLedger)
 _TIMES, _TIME_BY_NAME = TypeAdapter(list[float]), TypeAdapter(dict[str, float])
 
 
@@ -72,10 +72,10 @@ class Store:
         self._write(self.key_file, key.pem)
         return kept
 
-    def ledger(self) -> Ledger:
+    def ledger(self) -> OrderLedger:
         return _read_ledger(self._ledger_file)
 
-    def save_ledger(self, ledger: Ledger) -> None:
+    def save_ledger(self, ledger: OrderLedger) -> None:
         self._write_ledger(self._ledger_file, ledger)
 
     def certificates(self) -> dict[str, Issued]:
@@ -90,7 +90,7 @@ class Store:
             self._write_certificate(self._folder_of(replaced.directory) / path.name, replaced)
         self._write_certificate(path, issued)
 
-    def switch_to(self, directory: str, now: float) -> Ledger:
+    def switch_to(self, directory: str, now: float) -> OrderLedger:
         """Put the ledger aside, and bring back the ledger and the unexpired certificates of this CA.
 
         The ledger changes last, so that a crash repeats the rest. Records that are left to remove belong to no CA.
@@ -119,7 +119,7 @@ class Store:
         host = re.sub(r"[^a-z0-9.-]", "-", urlsplit(directory).hostname or "")[:100]
         return self._folder / "other-cas" / f"{host}-{sha256(directory.encode()).hexdigest()[:12]}"
 
-    def _write_ledger(self, path: Path, ledger: Ledger) -> None:
+    def _write_ledger(self, path: Path, ledger: OrderLedger) -> None:
         content = {"version": VERSION, **_LEDGER.dump_python(ledger, mode="json")}
         self._write(path, f"{json.dumps(content, indent=1)}\n".encode())
 
@@ -136,10 +136,10 @@ class Store:
             replace_file(path, content)
 
 
-def _read_ledger(path: Path) -> Ledger:
+def _read_ledger(path: Path) -> OrderLedger:
     with _explained(path, "read"):
         if not path.exists():
-            return Ledger()
+            return OrderLedger()
         try:
             stored = _versioned(read_regular(path), path)
             ledger = _LEDGER.validate_python(stored)
@@ -148,7 +148,7 @@ def _read_ledger(path: Path) -> Ledger:
             raise AcmeError(f"{path}: is damaged: remove it, and rosterd writes a new one") from None
 
 
-def _with_budgets(ledger: Ledger, stored: dict[str, Any]) -> Ledger:
+def _with_budgets(ledger: OrderLedger, stored: dict[str, Any]) -> OrderLedger:
     """Convert the lists of times that 0.3.0 has stored. All of a list counts as spent at its last time."""
     ordered_at = _TIMES.validate_python(stored.get("ordered_at", []))
     domains: dict[str, Budget] = {}

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from rosterd.config.revision import is_of_revision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.model import (
     Action,
     Desired,
@@ -383,7 +383,7 @@ class WorkerState:
 
 
 class Planner:
-    def __init__(self, rollout: Rollout, membership: Membership) -> None:
+    def __init__(self, rollout: EditRollout, membership: Membership) -> None:
         self.planned = Planned(None)
         self._rollout = rollout
         self._membership = membership

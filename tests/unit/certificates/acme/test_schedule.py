@@ -10,9 +10,9 @@ import pytest
 
 from rosterd.certificates.acme import outcomes
 from rosterd.certificates.acme.budget import Budget
-from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, Failure, Ledger, Order, Scope
+from rosterd.certificates.acme.ledger import DAY_S, HOUR_S, Failure, Order, OrderLedger, Scope
 from rosterd.certificates.acme.names import why_not_ordered
-from rosterd.certificates.acme.schedule import Advice, Issued, Peers, Schedule, State, Step, stagger_s
+from rosterd.certificates.acme.schedule import Advice, Issued, OrderStep, Peers, Schedule, State, stagger_s
 from rosterd.certificates.changes import Certificate, CertificateFile
 from rosterd.model import Balancer, Balancers
 from rosterd.settings.acme import AcmeSettings
@@ -92,7 +92,7 @@ def test_time_of_renewal(advised_day, day):
 
 def test_certificate_of_another_ca_is_replaced_at_once():
     job = schedule(A, certificates=[issued(A, NOW, directory=PRIVATE.directory)]).next_job()
-    assert (job.step, job.due_at) == (Step.ORDER, NOW)
+    assert (job.step, job.due_at) == (OrderStep.ORDER, NOW)
 
 
 @pytest.mark.parametrize("days", [90, 6])
@@ -119,8 +119,8 @@ def test_endless_names_stay_within_the_budget_and_delay_no_renewal(fails):
     times = [at for at, _, _ in orders]
     assert all(number < 50 + (at - NOW) / 216 for number, at in enumerate(times))
     assert times[40] == pytest.approx(NOW + 216, abs=1)
-    assert [at for at, step, _ in orders if step is Step.RENEW] == [pytest.approx(NOW + HOUR_S, abs=1)] * 10
-    by_domain = Counter(name.partition(".")[2] for _, step, name in orders if step is Step.ORDER)
+    assert [at for at, step, _ in orders if step is OrderStep.RENEW] == [pytest.approx(NOW + HOUR_S, abs=1)] * 10
+    by_domain = Counter(name.partition(".")[2] for _, step, name in orders if step is OrderStep.ORDER)
     assert len(orders) > 50
     assert fails or by_domain == {"example0.org": 42, "example1.org": 42}
 
@@ -130,9 +130,9 @@ def test_next_attempt_of_an_open_order_is_not_in_the_past():
 
 
 def test_open_orders_count_as_new_names():
-    ledger = Ledger().with_order(A, Order("", "", NOW, poll_at=NOW + 1))
+    ledger = OrderLedger().with_order(A, Order("", "", NOW, poll_at=NOW + 1))
     state = schedule(A, B, ledger=ledger, settings=AcmeSettings(enabled=True, max_new_names=1))
-    assert (state.next_job().step, state.status_of(B).next_at) == (Step.CONTINUE, NOW + 7 * DAY_S)
+    assert (state.next_job().step, state.status_of(B).next_at) == (OrderStep.CONTINUE, NOW + 7 * DAY_S)
     ((name, reason),) = state.held_names()
     assert (name, "max_new_names" in reason) == (B, True)
 
@@ -171,14 +171,14 @@ def test_check_that_flaps_brings_one_attempt_forward():
 
 
 def test_renewal_needs_no_check():
-    ledger = Ledger(trial_budget=Budget(100, NOW))
+    ledger = OrderLedger(trial_budget=Budget(100, NOW))
     for checks in {}, {A: "wrong"}:
         state = schedule(A, certificates=[issued(A, NOW - 70 * DAY_S)], checks=checks, ledger=ledger)
         assert state.next_job().due_at <= NOW + 30
 
 
 def test_spent_budget_is_named_beside_a_failure():
-    state = after_failure(schedule(A, ledger=Ledger(order_budget=Budget(45, NOW))), A)
+    state = after_failure(schedule(A, ledger=OrderLedger(order_budget=Budget(45, NOW))), A)
     status = state.status_of(A)
     assert (status.reason, "max_orders" in status.budget, status.next_at) == ("no", True, NOW + 6 * 216)
     assert not replace(state, settings=AcmeSettings(enabled=True, max_orders=100)).status_of(A).budget
@@ -198,7 +198,7 @@ def test_balancers_take_turns():
 
 
 def test_order_that_was_parked_for_a_day_is_polled_within_a_minute():
-    stored = Ledger().with_order(A, Order("", "", NOW, poll_at=NOW + DAY_S))
+    stored = OrderLedger().with_order(A, Order("", "", NOW, poll_at=NOW + DAY_S))
     assert schedule(A, ledger=stored.pruned({A}, NOW)).next_job().due_at <= NOW + 60
 
 

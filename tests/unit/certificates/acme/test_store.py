@@ -12,7 +12,7 @@ from josepy.jwk import JWKEC, JWKRSA
 from rosterd.certificates.acme.account import account_key_in, check_files
 from rosterd.certificates.acme.budget import Budget
 from rosterd.certificates.acme.client import retry_after_s
-from rosterd.certificates.acme.ledger import Backoff, Ledger, Order
+from rosterd.certificates.acme.ledger import Backoff, Order, OrderLedger
 from rosterd.certificates.acme.schedule import Issued
 from rosterd.certificates.acme.store import Store
 from rosterd.certificates.pem import read_certificate
@@ -38,7 +38,7 @@ def test_format_1_opens_whole(tmp_path):
     orders = {"b.org": Order("https://ca/1", "KEY", 7, 8, is_answered=True)}
     backoffs = {"a.org": Backoff(4, "dns", 5, 6)}
     budgets = {"order_budget": Budget(1, 9), "domain_budgets": {"c.org": Budget(1, 10)}}
-    ledger = Ledger("https://ca/dir", "digest", Backoff(1, "down", 2, 3), backoffs, orders, {}, **budgets)
+    ledger = OrderLedger("https://ca/dir", "digest", Backoff(1, "down", 2, 3), backoffs, orders, {}, **budgets)
     store, issued = Store(tmp_path), Issued(read_certificate(site.bundle), "https://ca/dir", 11)
     assert (store.ledger(), store.certificates()) == (ledger, {NAME: issued})
     store.save_ledger(ledger)
@@ -51,10 +51,13 @@ def test_each_ca_keeps_its_ledger_and_certificates(tmp_path):
     real, staging = (
         Issued(read_certificate(authority().issue(NAME).bundle), url, 1) for url in ("https://a", "https://b")
     )
-    ledger = Ledger(real.directory, backoffs={NAME: Backoff(1, "limit", 2, 3)})
+    ledger = OrderLedger(real.directory, backoffs={NAME: Backoff(1, "limit", 2, 3)})
     store.save_ledger(ledger)
     store.save_certificate(NAME, real)
-    assert (store.switch_to(staging.directory, 0), store.certificates()) == (Ledger(staging.directory), {NAME: real})
+    assert (store.switch_to(staging.directory, 0), store.certificates()) == (
+        OrderLedger(staging.directory),
+        {NAME: real},
+    )
     store.save_certificate(NAME, staging)
     assert (store.switch_to(real.directory, 0), store.certificates()) == (ledger, {NAME: real})
     assert (store.switch_to(real.directory, 0), store.certificates()) == (ledger, {NAME: real})

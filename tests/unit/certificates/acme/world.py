@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 
 from rosterd.certificates.acme import outcomes
 from rosterd.certificates.acme.ledger import DAY_S, Failure, Order, Scope
-from rosterd.certificates.acme.schedule import STAGGER_S, Advice, Issued, Peers, Schedule, Step
+from rosterd.certificates.acme.schedule import STAGGER_S, Advice, Issued, OrderStep, Peers, Schedule
 from rosterd.certificates.acme.survey import CHECK_INTERVALS_S, interval_s
 from rosterd.certificates.changes import Certificate
 from rosterd.settings.acme import AcmeSettings
@@ -122,9 +122,9 @@ class World:
         try:
             if not self.is_up:
                 raise Failure("the CA is unreachable", Scope.CA)  # noqa: TRY301  as the client does
-            if job.step is Step.GET_ADVICE:
+            if job.step is OrderStep.GET_ADVICE:
                 schedule = self._advise(schedule, job.name)
-            elif job.step is Step.CONTINUE:
+            elif job.step is OrderStep.CONTINUE:
                 schedule = self._advance(number, schedule, job.name)
             else:
                 schedule = self._place(schedule, job.name)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rollout import Rollout
+from rosterd.config.rollout import EditRollout
 from rosterd.model import (
     AddProbe,
     AddServer,
@@ -67,7 +67,7 @@ class Turns:
     """The turns of a daemon, with HAProxy started from a known text."""
 
     def __init__(self, candidate: ConfigRevision = USUAL, good: ConfigRevision | None = None) -> None:
-        self.rollout, self.membership = Rollout(candidate, good), Membership()
+        self.rollout, self.membership = EditRollout(candidate, good), Membership()
         self.inputs = Planner(self.rollout, self.membership)
         self.transitions = self.inputs.transitions
 
