@@ -127,7 +127,7 @@ def retire(host: Host, short_id: str) -> list[str]:
 
 
 def build_of(host: Host, name: str) -> tuple[str, str]:
-    """Return the version and the sources of a container or an image. A tree has the version of its last release."""
+    """Return the version and the sources of a container or an image."""
     labels = json.loads(host.docker("inspect", name))[0]["Config"]["Labels"]
     return labels["org.opencontainers.image.version"], labels["org.rosterd.sources"]
 
@@ -146,8 +146,8 @@ def test_cluster_of_a_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_
             journal.use_old_hosts()
             retire(cluster.web2, "a" * 12)
         assert json.loads(rosterd(cluster.web1, "status --json"))["version"] == release.version
-        upgrade(cluster, release)
-        use_both_clients_with_new_hosts(cluster, release)
+        upgrade(cluster)
+        use_both_clients_with_new_hosts(cluster)
         if journal:
             journal.use_new_hosts()
             assert retire(cluster.web2, "b" * 12) == ["a" * 12, "b" * 12]
@@ -166,11 +166,11 @@ def use_new_client_with_old_hosts(cluster: Cluster) -> None:
     cluster.new.run("status")
 
 
-def upgrade(cluster: Cluster, release: Release) -> None:
+def upgrade(cluster: Cluster) -> None:
     web1, web2, before = cluster.web1, cluster.web2, cluster.starts("shop")
     start_lasting_app(web2, "other-my-app")
     with lasting_connections(cluster.lab.stranger, web1.address) as lasting:
-        cluster.new.run("setup --yes" if release.version == __version__ else "setup")  # it cannot tell which is newer
+        cluster.new.run("setup")
     assert failed(lasting) == []
     until(lambda: len(running_balancers(web1)) == 1, "the old balancer to end", every_s=0.3)
     assert json.loads(rosterd(web1, "status --json"))["version"] == __version__
@@ -183,9 +183,8 @@ def upgrade(cluster: Cluster, release: Release) -> None:
     assert cluster.starts("shop") == before
 
 
-def use_both_clients_with_new_hosts(cluster: Cluster, release: Release) -> None:
-    if release.version != __version__:
-        cluster.old.run("setup", 2)  # a downgrade needs consent
+def use_both_clients_with_new_hosts(cluster: Cluster) -> None:
+    cluster.old.run("setup", 2)  # a downgrade needs consent
     cluster.deploy(cluster.new, "3")
     cluster.roll_back(cluster.old, "1")
     cluster.deploy(cluster.old, "4", watch_s=1)

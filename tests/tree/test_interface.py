@@ -19,8 +19,6 @@ from tests.support.rendering import compile_template, extending, render
 
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""
-PRIVATE = {"module rosterd_node.registrar.copier", "module rosterd_node.registrar.log_keeper"}
-"""No client runs these by name: the lock starts the copier in its own image, and rosterctl sends the keeper's text."""
 
 
 def under_old_names(items):
@@ -44,7 +42,7 @@ def present():
 def test_no_item_of_a_release_is_lost(present, commit):
     items = {item for item in recorded(commit) if not item.startswith("template ")}
     assert len(items) > 500
-    assert sorted(items - present - CONTRADICTED - PRIVATE) == []
+    assert sorted(items - present - CONTRADICTED) == []
 
 
 def test_shipped_template_has_its_blocks_in_their_sections():
