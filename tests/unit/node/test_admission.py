@@ -109,5 +109,6 @@ def test_renamed_container_keeps_its_member_and_its_successor_the_age_of_the_sit
 
 
 def test_problems_are_optional_and_printable():
-    assert listing.problems_in(listing.encode({}, problems=[listing.Problem("a\nb", "c")])) == (("a b", "c"),)
+    encoded = listing.encode({}, problems=[listing.Problem("a\nb", "c")])
+    assert listing.problems_in(encoded) == (listing.Problem("a b", "c"),)
     assert listing.problems_in(b'{"containers": {}}') == listing.problems_in(b'{"problems": [1, {"text": 2}]}') == ()
