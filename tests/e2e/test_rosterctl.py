@@ -124,10 +124,20 @@ def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
 def work_between_releases(team, checkout):
     """The checkout has a broken version and no secrets, and the worker is stopped."""
     assert checkout.run("status --check", 1).startswith("WARNING: worker")
+    assert checkout.run("-p shop --on ssh://web2 status --check", 1).startswith("WARNING: worker")
+    assert checkout.run("-p shpo --on ssh://web1 status --check", 2).startswith("CRITICAL: there is no project")
+    checkout.run("-p preview maint --service web", 10)
+    checkout.run("maint --service web")
+    assert team.lab.stranger.get(team.web1.address, SHOP).status == 503
+    checkout.run("ready --service web")
+    until_served(team.lab, team.web1, 2, SHOP, "1")
     checkout.run("record --save recording")
     checkout.run("replay recording")
     assert "working with bad-worker" in checkout.run("logs --release 4 worker")
     assert checkout.run("run web sh -c 'cat VERSION -; echo $DB_PASSWORD; exit 7'", 7, text="+").strip() == "1+s3$cret"
+    (checkout.folder / "staging.env").write_text("DB_PASSWORD=staging\n")
+    warning, value = checkout.run("run --env-file staging.env web printenv DB_PASSWORD").splitlines()
+    assert (warning.startswith("warning: --env-file"), value) == (True, "s3$cret")
     assert "`rosterctl -p shop exec db" in checkout.run("run -p shop db true", 2)
     content = bytes(range(256)) * 10_000
     (checkout.folder / "sent").write_bytes(content)
