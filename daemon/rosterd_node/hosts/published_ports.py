@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice
-
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -19,5 +17,5 @@ def stale_port_problems(inspected: Iterable[Mapping[str, Any]], old: str) -> Ite
                     port = f"{old}:{binding['HostPort']}:{target.removesuffix('/tcp')}"
                     yield (
                         f"{container['Name'].lstrip('/')} publishes {port}, and the host no longer has that address: "
-                        f"correct its `ports`, and run `{advice.START_PROJECT}`"
+                        "correct its `ports`, and deploy its project again"
                     )
