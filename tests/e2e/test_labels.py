@@ -1,4 +1,4 @@
-"""The registrar on a real engine: defaults of labels, what it ignores and reports, and Docker's HEALTHCHECK."""
+"""Labels on a real engine: their defaults, what is ignored and reported, HEALTHCHECK, further sites, and names."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import failed
 from testbed.polling import until
-from tests.e2e.readme import PYTHON, add_host, containers, write_project
+from tests.e2e.readme import PYTHON, add_host, containers, until_served, write_project
 
 pytestmark = needs_lab
 
@@ -44,6 +44,42 @@ SIDECARS = {
     },
 }
 ROSTERD = "docker exec rosterd-balancer rosterd"
+
+TWO_SERVERS = """
+import os, sys
+port = "8000"
+if os.fork() == 0:
+    port, os.environ["VERSION"] = "9000", os.environ["VERSION"] + "-admin"
+os.execv(sys.executable, [sys.executable, "-m", "uvicorn", "plain:app", "--host", "0.0.0.0", "--port", port])
+"""
+TWO_SITES = {
+    "image": "${IMAGE:-my-app}",
+    "command": ["/usr/bin/python3.13", "-c", TWO_SERVERS],
+    "labels": [
+        "rosterd.hosts=shop",
+        "rosterd.redirect_from=www.shop",
+        "rosterd.admin.hosts=admin",
+        "rosterd.admin.port=9000",
+        "rosterd.private.hosts=shop",
+        "rosterd.private.paths=/private",
+        "rosterd.private.allow=192.0.2.0/24",
+    ],
+}
+PLAIN_SIDECARS = {
+    "balancer": {
+        "image": "rosterd-balancer",
+        "ports": ["80:80"],
+        "environment": {"ROSTERD_SERVICES": "[]", "ROSTERD_DECLARED": json.dumps([{"hosts": ["*"]}])},
+        "volumes": ["keys:/var/lib/cluster"],
+        "networks": {"default": {"aliases": ["cluster"]}},
+    },
+    "registrar": {
+        "image": "rosterd-registrar",
+        "volumes": ["keys:/var/lib/cluster:ro", "/var/run/docker.sock:/var/run/docker.sock"],
+        "networks": {"default": {"aliases": ["cluster"]}},
+    },
+}
+NAMES = [f"customer-{number}.shops.example.org" for number in range(20)]
 
 
 def reported(host: Host, event: str, container: str) -> str:
@@ -129,3 +165,55 @@ def test_one_label_and_a_healthcheck_with_sidecars(lab: Lab) -> None:
     assert "[[declared]]" in reported(host, "label.unused", "shop-refused-1")
     log = host.attempt("docker logs rosterd-registrar")
     assert (log.stdout.count("label.unused"), log.stderr) == (1, "")
+
+
+@pytest.mark.release
+def test_deploy_and_drain_cover_both_sites_with_sidecars(lab: Lab) -> None:
+    host = add_host(lab, "sidecars")
+    write_project(host, "shop", {"app": TWO_SITES, **PLAIN_SIDECARS}, volumes={"keys": {}})
+    deploy_and_drain(lab, host, "../rosterd-deploy", "docker exec shop-balancer-1 rosterd")
+
+
+def test_deploy_and_drain_cover_both_sites(lab: Lab, web: Host) -> None:
+    write_project(web, "shop", {"app": TWO_SITES})
+    deploy_and_drain(lab, web, "rosterctl deploy", "rosterctl")
+
+
+def deploy_and_drain(lab: Lab, host: Host, deploy: str, operate: str) -> None:
+    def until_both_served(replicas: int, version: str) -> None:
+        until_served(lab, host, replicas, "shop", version)
+        until_served(lab, host, replicas, "admin", f"{version}-admin")
+
+    host.run("cd shop; docker compose up -d --scale app=2")
+    until_both_served(2, "1")
+    statuses = [lab.stranger.get(host.address, url).status for url in ("shop/private", "shop/%70rivate", "www.shop/")]
+    assert statuses == [403, 400, 301]
+    with (
+        lab.stranger.traffic(host.address, "shop/", rate=10) as main,
+        lab.stranger.traffic(host.address, "admin/", rate=10) as second,
+    ):
+        host.run(f"cd shop; IMAGE=other-app {deploy} --watch 2 app")
+        until_both_served(2, "2")
+        host.run(f"{operate} drain --wait 60 {containers(host, 'shop')[0]}")
+        until_both_served(1, "2")
+    assert failed(main) == failed(second) == []
+
+
+def test_renamed_service_keeps_its_names_and_a_refusal_is_in_the_status(lab: Lab, web: Host) -> None:
+    def status() -> dict:
+        return json.loads(web.attempt("rosterctl status --json").stdout)
+
+    labels = [f"rosterd.hosts={','.join(NAMES)}"]
+    wrong = {"image": "my-app", "labels": ["rosterd.hosts=wrong", "rosterd.port=http"]}
+    write_project(web, "stores", {"web": {"image": "my-app", "labels": labels}, "wrong": wrong})
+    web.run("cd stores; docker compose up -d")
+    until_served(lab, web, 1, NAMES[-1], "1")
+    until(lambda: [row["container"] for row in status()["host_problems"]] == ["stores-wrong-1"], "the refusal")
+
+    write_project(web, "stores", {"app": {"image": "other-app", "labels": labels}})
+    web.run("cd stores; docker compose up -d --remove-orphans")
+    until_served(lab, web, 1, NAMES[-1], "2")
+    after = status()
+    own = [service for service in after["services"] if service["name"].startswith("stores-")]
+    assert [(service["name"], service["images"]) for service in own] == [("stores-app", ["other-app"])]
+    assert not after["host_problems"]
