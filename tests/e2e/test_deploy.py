@@ -1,4 +1,4 @@
-"""Deploys on one host: real requests, Docker's HEALTHCHECK, migrations, and what the script refuses."""
+"""Deploys on one host: Docker's HEALTHCHECK, migrations, snapshots, an app behind nginx, and the script."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ import pytest
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import failed
-from tests.e2e.readme import PYTHON, add_host, containers, until_served, write_project
+from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
+from tests.e2e.laptop import PROJECTS, stand_in
+from tests.e2e.readme import PYTHON, add_host, containers, printed, until_served, write_project
 
 pytestmark = needs_lab
 
 ONCE = {"condition": "service_completed_successfully"}
 IMAGE = "${IMAGE:-my-app}"
+WIKI = "wiki.example.org"
 FLAKY = {"environment": {"FAILS": "${FAILS:-0}"}, "volumes": ["../flaky_app.py:/app/plain.py:ro"]}
 
 
@@ -86,6 +89,72 @@ def test_only_a_verified_version_stays(lab: Lab, web: Host) -> None:
     assert failed(responses) == []
     assert shop.outcomes == ["kept", *["undone"] * 5, "kept"]
     assert shop.steps == ["migrate", "seed"] * 3
+
+
+def test_snapshot_takes_data_back_after_a_failed_release_and_on_request(lab: Lab, web: Host) -> None:
+    site = journal_site(web.home / "journal", IMAGE)
+    write_project(web, "journal", {"app": site}, volumes={"journal": {}})
+
+    def rosterctl(arguments: str, code: int = 0, image: str = "my-app") -> str:
+        done = web.attempt(f"cd journal; rosterctl {arguments}", {"IMAGE": image})
+        print(f"$ rosterctl {arguments}\n{done.stdout}{done.stderr}")  # noqa: T201  shown if the test fails
+        assert done.returncode == code
+        return done.stdout
+
+    rosterctl("deploy")
+    write_journal(web)
+    first = ["migrated-1", "written-1"]
+    with lab.stranger.traffic(web.address, "journal/", rate=5) as responses:
+        rosterctl("deploy", 1, "broken-app")  # snapshot 2 has the data before it, and 3 the data that it has left
+        assert read_journal(lab, web) == ["1", *first]
+        rosterctl("deploy --watch 0", 0, "other-app")  # snapshot 4
+    assert failed(responses) == []
+    assert not [response for response in responses if "broken" in response.body]
+    write_journal(web)
+    latest = [*first, "migrated-2", "written-2"]
+
+    rosterctl("restore-snapshot 3", 2)  # nobody has agreed
+    rosterctl("restore-snapshot 99 --yes", 2)
+    assert read_journal(lab, web) == ["2", *latest]
+    rosterctl("restore-snapshot 3 --yes")  # snapshot 5 has the data that it replaces
+    assert read_journal(lab, web) == ["2", *first, "migrated-broken", "migrated-2"]
+    rosterctl("restore-snapshot 5 --yes")
+    assert read_journal(lab, web) == ["2", *latest]
+    assert listed_snapshots(rosterctl("snapshots")) == [[str(number), "web", "app"] for number in range(1, 7)]
+
+    # The way back from a release that was kept.
+    rosterctl("restore-snapshot 4 --yes --no-start")
+    assert containers(web, "journal") == []
+    rosterctl("rollback --watch 0")
+    assert read_journal(lab, web) == ["1", *first]
+
+
+def test_app_behind_nginx_is_released_undone_and_rolled_back_with_it(lab: Lab, web: Host) -> None:
+    folder = shutil.copytree(PROJECTS / "wiki", web.home / "wiki")
+    (folder / "compose.yaml").write_text(printed("deploys.md#an-app-behind-its-own-nginx", "yaml")[0])
+    web.load(stand_in("nginx"), stand_in("php"))
+    web.run("docker tag rosterd-test-nginx nginx:1.28; docker tag rosterd-test-php php")
+
+    def release(version: str, code: int = 0, command: str = "deploy") -> None:
+        (folder / "VERSION").write_text(version)
+        done = web.attempt(f"cd wiki; rosterctl {command} --watch 0")
+        assert done.returncode == code, done.stderr
+
+    release("1")
+    until_served(lab, web, 1, WIKI, "1")
+    assert lab.stranger.get(web.address, f"{WIKI}/style.css").body == (folder / "public" / "style.css").read_text()
+    with lab.stranger.traffic(web.address, WIKI, rate=5, methods=("GET", "POST")) as responses:
+        release("2")
+        until_served(lab, web, 1, WIKI, "2")
+        before = containers(web, "wiki", "nginx"), containers(web, "wiki", "php")
+        release("broken", 1, "deploy --try /page")
+        until_served(lab, web, 1, WIKI, "2")
+        assert (containers(web, "wiki", "nginx"), containers(web, "wiki", "php")) == before
+        release("broken", 0, "rollback")
+        until_served(lab, web, 1, WIKI, "1")
+    assert failed(responses) == []
+    assert {response.body.split()[0] for response in responses} == {"1", "2"}
+    assert Project(web, "wiki", {}, "rosterctl deploy").outcomes == ["kept", "kept", "undone", "kept"]
 
 
 @pytest.mark.release

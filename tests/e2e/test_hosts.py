@@ -101,6 +101,43 @@ def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
     )
 
 
+def test_survivor_gets_a_balancer_when_the_only_one_is_lost(lab: Lab) -> None:
+    """The steps of docs/guide/hosts.md. `blog` stands for the sites that the lost settings may have protected."""
+    web1, web2 = add_hosts(lab, "web1", "web2")
+
+    def name_hosts(*hosts: Host) -> None:
+        write_project(web2, "shop", {"app": SHOP}, name="shop", **{"x-rosterd": {"hosts": [h.url for h in hosts]}})
+
+    def setup(options: str = "") -> int:
+        done = web2.attempt(f"cd shop; rosterctl setup {options}")
+        print(f"$ rosterctl setup {options}\n{done.stderr}")  # noqa: T201  shown if the test fails
+        return done.returncode
+
+    name_hosts(web1, web2)
+    web2.run("cd shop; rosterctl setup; rosterctl deploy")
+    web2.run("docker run -d --name blog --label rosterd.hosts=blog other-app")
+    until_served(lab, web1, 1, "blog")
+    apps = web2.run("docker inspect --format={{.State.StartedAt}} blog shop-app-1")
+
+    name_hosts(web2)
+    assert setup("--yes") == 2, "the balancer is alive"
+    web1.kill()
+    until(lambda: setup("--dry-run") == 0, "the loss to be noticed", WITHIN_S, every_s=2)
+    assert setup() == 2, "nobody has agreed"
+    assert running_balancers(web2) == []
+
+    assert setup("--yes") == 0
+    until_served(lab, web2, 1)
+    until(lambda: lab.stranger.get(web2.address, "blog/").status == 503, "the other project to be closed")
+    assert setup("--open blog --yes") == 0
+    until_served(lab, web2, 1, "blog")
+    assert web2.run("docker inspect --format={{.State.StartedAt}} blog shop-app-1") == apps
+
+    web2.docker("tag", "other-app", "my-app")
+    web2.run("cd shop; rosterctl deploy --watch 0 --yes")
+    until_served(lab, web2, 1, version="2")
+
+
 def test_no_request_reaches_a_container_that_took_over_an_address(lab: Lab) -> None:
     """The balancer's daemon is stopped, so HAProxy keeps the old server and only the host can protect it."""
     (web,) = add_hosts(lab, "web")

@@ -1,4 +1,4 @@
-# Stand-ins for the public images of Python with Django, and of Postgres.
+# Stand-ins for the public images of Python with Django, of Postgres, of nginx and of PHP.
 
 FROM debian:trixie-slim AS django
 RUN apt-get update -qq && apt-get install -qq --no-install-recommends python3-django gunicorn python3-psycopg2 python3-whitenoise >/dev/null
@@ -14,3 +14,17 @@ EXPOSE 5432
 STOPSIGNAL SIGINT
 CMD [ -e $PGDATA/PG_VERSION ] || { echo "$POSTGRES_PASSWORD" | initdb -N -E UTF8 --pwfile /dev/stdin && echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf; } \
  && exec postgres -h '*' -c jit=off
+
+FROM debian:trixie-slim AS nginx-and-php
+RUN apt-get update -qq && apt-get install -qq --no-install-recommends nginx php8.4-fpm systemd-standalone-tmpfiles >/dev/null \
+ && rm -rf /etc/nginx/sites-enabled/default /usr/share/doc /var/lib/apt/lists /var/cache/apt \
+ && printf '[global]\nerror_log = /proc/self/fd/2\n[www]\nuser = www-data\nlisten = 9000\npm = static\npm.max_children = 4\n' >/etc/php-fpm.conf
+STOPSIGNAL SIGQUIT
+
+FROM nginx-and-php AS nginx
+EXPOSE 80
+CMD ["nginx", "-g", "daemon off; error_log stderr;"]
+
+FROM nginx-and-php AS php
+EXPOSE 9000
+CMD ["php-fpm8.4", "--nodaemonize", "--fpm-config", "/etc/php-fpm.conf"]

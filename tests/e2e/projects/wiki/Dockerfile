@@ -1,0 +1,2 @@
+FROM php
+COPY index.php VERSION /app/
