@@ -122,10 +122,20 @@ def test_snapshot_takes_data_back_after_a_failed_release_and_on_request(lab: Lab
     assert read_journal(lab, web) == ["2", *latest]
     assert listed_snapshots(rosterctl("snapshots")) == [[str(number), "web", "app"] for number in range(1, 7)]
 
+    rosterctl("restore-snapshot -p '' 3 --yes", 2)  # as from an unset variable
+    damaged = "/var/lib/rosterctl/projects/journal/snapshots/3"
+    web.run(f"""printf '\\377' >"$(find {damaged} -type f -name journal)" """)  # the app cannot start with that
+    rosterctl("restore-snapshot 3 --yes", 1)  # snapshot 7 has the data that it replaces
+    rosterctl("restore-snapshot 7 --yes")
+    assert read_journal(lab, web) == ["2", *latest]
+
     # The way back from a release that was kept.
     rosterctl("restore-snapshot 4 --yes --no-start")
     assert containers(web, "journal") == []
+    rosterctl("maint --service app")
     rosterctl("rollback --watch 0")
+    assert lab.stranger.get(web.address, "journal/").status == 503
+    rosterctl("ready --service app")
     assert read_journal(lab, web) == ["1", *first]
 
 
