@@ -64,7 +64,9 @@ def test_haproxy_accepts_each_recipe_of_the_template_guide(chapter: str, tmp_pat
     proxy.server_state_file.write_text(NO_HEALTH, encoding="utf-8")  # as the daemon does when it starts
     proxy.hosts_file.touch()
     services = (ServiceSettings(name="nodes"), ServiceSettings(name="postgres", mode="tcp", bind=":5432"))
-    text = render(compile_template(recipes()[chapter], chapter), "s", proxy, services, ())
+    (tmp_path / "blocked.lst").write_text("192.0.2.1\n", encoding="utf-8")
+    recipe = recipes()[chapter].replace("/etc/rosterd/local", str(tmp_path))
+    text = render(compile_template(recipe, chapter), "s", proxy, services, ())
     (tmp_path / "haproxy.cfg").write_text(text, encoding="utf-8")
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]
     result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)

@@ -417,7 +417,7 @@ class TestCompletion:
         ("typed", "offered"),
         [
             ("", command_names(app)),
-            ("re", {"ready", "record", "render", "replay"}),
+            ("re", {"ready", "record", "reload", "render", "replay"}),
             ("guard ", {"override"}),
             ("plan --j", {"--json"}),
         ],

@@ -25,8 +25,8 @@ WITHIN_S = 60.0
 def test_systemd_accepts_each_unit(unit: str, tmp_path: Path) -> None:
     """Programs that are not installed here are replaced in the unit."""
     text = (UNITS / unit).read_text(encoding="utf-8")
-    for program in ("/usr/local/bin/rosterd-log-relay", "/usr/local/bin/rosterd"):
-        text = text.replace(program, "/bin/true")
+    for program in ("rosterd-log-relay", "rosterd-rejoin", "rosterd"):
+        text = text.replace(f"/usr/local/bin/{program}", "/bin/true")
     copy = tmp_path / unit
     copy.write_text(text.replace("/usr/bin/serf", find_program("serf")), encoding="utf-8")
     verified = subprocess.run(
