@@ -142,7 +142,7 @@ def _special_version(desired: DesiredService, version: str, result: Result) -> s
     """Return the line for a service whose version needs an explanation; empty for any other."""
     name, is_new = desired.name, desired.version is Version.NEW
     if name in result.setbacks.broken_sites and is_new:
-        return f"{name} runs {version} although that has failed, since there is no way back"
+        return f"{name} runs {version}, which has failed: there is no way back"
     if name in result.setbacks.broken_sites:
         return f"{name} is back on {version}, but does not serve as it did"
     if desired.is_given_up:

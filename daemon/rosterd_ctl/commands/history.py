@@ -35,6 +35,7 @@ def show_history(session: Session, *, as_json: bool) -> None:
         documents = [_json_fields(release, images, is_running=release is running) for release in releases]
         click.echo(json.dumps({"releases": documents}, indent=2))
     else:
+        session.warn_if_unknown()
         rows = [_table_row(release, images, is_running=release is running) for release in releases]
         print_table([("RELEASE", "TIME", "PERSON", "COMMIT", "OUTCOME", "IMAGES"), *rows])
 

@@ -83,6 +83,7 @@ def show_containers(session: Session, services: Collection[str], *, as_json: boo
         fields = {"containers": [asdict(entry) for entry in entries], "unreachable": unreachable}
         click.echo(json.dumps(fields, indent=2))
     else:
+        session.warn_if_unknown()
         print_table([_HEADER, *(entry.row for entry in entries)])
     return not unreachable
 

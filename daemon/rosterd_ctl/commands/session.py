@@ -25,7 +25,7 @@ from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connect, ProjectHosts
-from rosterd_ctl.commands.needs import Connects, Needs, Recovery, Search
+from rosterd_ctl.commands.needs import Connects, Needs, Option, Recovery, Search
 from rosterd_ctl.commands.project import ChosenProject
 from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import CtlError, Refused
@@ -169,6 +169,7 @@ class Session:
             self.found.read()
             self._add_further_hosts()
             return self.seen
+        self._find_balancer_if_unnamed()
         _ = self.context  # without a balancer, no release can end or begin
         if self._read_ahead_at is None or time.monotonic() > self._read_ahead_at + FRESH_S:
             self.found.read_with_balancers()
@@ -176,6 +177,19 @@ class Session:
         if self.seen.history.unfinished and not self.options.is_dry_run:
             self._recover_before_plan()
         return self.seen
+
+    def _find_balancer_if_unnamed(self) -> None:
+        """If --on only leads the command to the project, any of its hosts will do: the records name the balancer."""
+        leads_to_project = self.chosen.selection.hosts and Option.ON not in self._needs.follows
+        if leads_to_project and not any(host.settings for host in self.hosts):
+            self.found.read()
+            self.found.add_balancer()
+
+    def warn_if_unknown(self) -> None:
+        """Print a warning if -p names a project of which the last survey has found nothing, as after a typing error."""
+        if self.chosen.selection.name and not self.seen.history.releases and not self.seen.containers:
+            hosts = ", ".join(host.name for host in self.hosts)
+            print_message(f"warning: there is no project {self.project} on {hosts}")
 
     @property
     def seen(self) -> Survey:

@@ -42,6 +42,9 @@ def show(session: Session) -> None:
     table: list[tuple[str, ...]] = [("SNAPSHOT", "HOST", "SITE", "AGE", "SIZE", "DATA OF", "TAKEN")]
     for rows in in_parallel(rows_of, sorted(session.hosts, key=lambda host: host.name)):
         table += rows
+    if len(table) == 1:
+        session.survey()
+        session.warn_if_unknown()
     print_table(table)
 
 

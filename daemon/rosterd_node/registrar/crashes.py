@@ -120,6 +120,8 @@ def crash_problem(container: Container, record: CrashRecord) -> Problem:
     text = f"{container.name} has crashed {record.crashes} times"
     if record.last.is_given_up:
         text += ", and Docker no longer restarts it"
+    else:
+        text += f", and has not run steadily for {STEADY_S / 60:g} minutes since"
     service = container.service if RELEASE_LABEL in container.labels else ""
     command = advice.application_log(container.name, service)
     where = f" in the project {container.project}" if service else ""

@@ -2,9 +2,11 @@
 
 import os
 from contextlib import closing, nullcontext
+from functools import partial
 
 import pytest
 
+from rosterd_ctl.commands import history, ps, restart, snapshots
 from rosterd_ctl.commands.passthrough import status
 from rosterd_ctl.project.checkout import Selection
 from tests.simulation.releases.world import World
@@ -52,3 +54,23 @@ def test_unknown_project_is_an_error(world, host):
 def test_project_in_its_own_folder_may_await_its_first_deploy(world):
     assert check(world, "preview")[0] == 0
     assert "warning: there is no project preview" in world.command.output
+
+
+def test_advised_restart_works_from_a_host_without_a_balancer(world):
+    (worker,) = world.web2.docker.running("worker")
+    worker.end(1)
+    assert check(world, "shop", "web2")[0] == 1
+    action = partial(restart.restart, named=["worker"], with_dependents=True)
+    assert world.run(restart.NEEDS, action, selection=Selection(name="shop", hosts=("web2",))).exit_code == 0
+    assert check(world, "shop", "web2")[0] == 0
+
+
+@pytest.mark.parametrize("name", ["shop", "shpo"])
+def test_lists_warn_of_an_unknown_project(world, name):
+    for needs, action in (
+        (history.NEEDS, partial(history.show_history, as_json=False)),
+        (ps.NEEDS, partial(ps.show_containers, services=(), as_json=False)),
+        (snapshots.NEEDS, snapshots.show),
+    ):
+        done = world.run(needs, action, selection=Selection(name=name, hosts=("web1",)))
+        assert ("there is no project" in done.output) == (name == "shpo")
