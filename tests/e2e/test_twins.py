@@ -139,6 +139,34 @@ def test_copy_of_a_disk_serves_only_once_it_has_replaced_the_original(lab: Lab) 
 
 
 @pytest.mark.release
+def test_deploy_to_a_separated_copy_leaves_the_originals_cluster_alone(lab: Lab) -> None:
+    def write_project_on(*urls: str) -> None:
+        worker = {"image": "my-app", "restart": "unless-stopped", "x-rosterd": {"hosts": [urls[-1]]}}
+        placement = {"x-rosterd": {"hosts": list(urls)}}
+        write_project(web2, "shop", {"app": SHOP, "worker": worker}, name="shop", **placement)
+
+    web1, web2 = add_host(lab, "web1"), add_host(lab, "web2")
+    write_project_on(web1.url, web2.url)
+    rosterctl(web2, "setup")
+    rosterctl(web2, "deploy")
+    web1.shut_down()
+    copy = lab.add_copy("copy", web1)
+    web1.boot()
+    copy.boot()
+    until_served(lab, web1, 2)
+    running = [host.docker("ps", "--quiet", "--filter=name=shop") for host in (web1, web2)]
+
+    rosterctl(web2, f"leave --purge --on {copy.url}")
+    write_project_on(copy.url)
+    rosterctl(web2, "setup")
+    assert "another cluster" in rosterctl(web2, "deploy --yes")
+
+    until_served(lab, copy, 1)
+    assert [host.docker("ps", "--quiet", "--filter=name=shop") for host in (web1, web2)] == running
+    until_served(lab, web1, 2)
+
+
+@pytest.mark.release
 def test_only_host_takes_a_new_address(lab: Lab) -> None:
     web = add_host(lab, "web")
     first = web.address

@@ -11,7 +11,7 @@ from rosterd_ctl.jobs import in_background
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.balancer import serving
 from rosterd_ctl.remote.engine import ignore_failure
-from rosterd_ctl.remote.hosts import Host, find_balancer
+from rosterd_ctl.remote.hosts import Host, are_in_one_cluster, find_balancer
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.survey import Survey, survey
 
@@ -144,13 +144,20 @@ class ProjectHosts:
         return {name: url for name, url in self._not_reached(urls).items() if url not in self.unreached}
 
     def _reach(self, urls: Mapping[str, str]) -> list[Host]:
-        """Connect to hosts by their recorded names and URLs, and note those that do not respond."""
+        """Connect to hosts by their recorded names and URLs, and note those that are not to be had.
+
+        The records on a copy of a disk lead to the original's cluster, which a command for the copy must not touch.
+        """
         found = []
         for name, url in urls.items():
-            if host := self._host_named(name, url):
-                found.append(host)
+            host, where = self._host_named(name, url), url or "this machine"
+            if host is None:
+                self.unreached[url] = f"{name} does not respond at {where} (--on gives another URL)"
+            elif not are_in_one_cluster(host, self.reached[0]):
+                self.unreached[url] = f"{name} at {where} is in another cluster than {self.reached[0].name}"
+                print_message(f"warning: {self.unreached[url]}, so it is left alone, and counts as not responding")
             else:
-                self.unreached[url] = f"{name} does not respond at {url or 'this machine'} (--on gives another URL)"
+                found.append(host)
         return found
 
     def _host_named(self, name: str, url: str) -> Host | None:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from http import HTTPStatus
 from itertools import islice
+from pathlib import Path
 from typing import Final
 
 from docker.errors import APIError
@@ -33,6 +34,7 @@ from rosterd_ctl.remote.running import (
     Container,
     parse_container,
 )
+from rosterd_node.agent_settings import keys_of
 from rosterd_node.hosts import config
 from rosterd_node.hosts.containers import USER_ID
 from rosterd_node.lock import swap
@@ -197,24 +199,40 @@ def connect_all(urls: Sequence[str], stack: contextlib.ExitStack) -> dict[str, E
 def member_at(url: str, engine: Engine) -> Host | None:
     """Return the host behind an engine, or None if it is in no cluster."""
     agent = engine.container(AGENT)
-    stored = agent and _read_host_config(engine, is_agent_running=agent["State"]["Running"])
+    stored = agent and _read_agent_file(engine, config.CONFIG)
     if not agent or not stored:
         return None
     fields = json.loads(stored)
     return Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
 
 
-def _read_host_config(engine: Engine, *, is_agent_running: bool) -> bytes | None:
-    """Return the agent's file. On a full disk the engine cannot copy a file, but it can still run a command."""
+def _read_agent_file(engine: Engine, path: Path) -> bytes | None:
+    """Return a file of the host's agent. On a full disk the engine cannot copy a file, but it can run a command."""
     try:
-        return engine.read(AGENT, str(config.CONFIG))
+        return engine.read(AGENT, str(path))
     except APIError:
-        if is_agent_running:
+        agent = engine.container(AGENT)
+        if agent and agent["State"]["Running"]:
             as_owner = ["setpriv", f"--reuid={USER_ID}"]  # root has no capability there to read another user's file
-            exit_code, output, _ = engine.execute(AGENT, [*as_owner, "cat", str(config.CONFIG)])
+            exit_code, output, _ = engine.execute(AGENT, [*as_owner, "cat", str(path)])
             if exit_code == 0:
                 return output.encode()
         raise
+
+
+def are_in_one_cluster(one: Host, other: Host) -> bool:
+    """Return whether two hosts share a gossip key. During a rotation, they may use different ones of their keys."""
+    if _read_agent_file(one.engine, config.KEY) == _read_agent_file(other.engine, config.KEY):
+        return True
+    return not _gossip_keys(one).isdisjoint(_gossip_keys(other))
+
+
+def _gossip_keys(host: Host) -> set[str]:
+    keyring = _read_agent_file(host.engine, config.KEYRING) or b""
+    try:
+        return set(keys_of(keyring.decode()))
+    except ValueError:
+        return set()
 
 
 def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:

@@ -264,7 +264,8 @@ class Docker:
 
     def read(self, window, path):
         file = self.path_of(path)
-        return file.read_bytes() if window in self._containers and file.is_file() else None
+        exists = window in self._containers or any(container.name == window for container in self.all())
+        return file.read_bytes() if exists and file.is_file() else None
 
     def get_archive(self, window, path):
         if (content := self.read(window, path)) is None:
