@@ -3,12 +3,16 @@
 import os
 from contextlib import closing, nullcontext
 from functools import partial
+from subprocess import CompletedProcess
 
 import pytest
 
 from rosterd_ctl.commands import history, ps, restart, snapshots
-from rosterd_ctl.commands.passthrough import status
+from rosterd_ctl.commands.passthrough import calls, status
 from rosterd_ctl.project.checkout import Selection
+from rosterd_ctl.remote.hosts import BALANCER
+from tests.simulation.releases.balancer import Balancer
+from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.world import World
 
 
@@ -54,6 +58,21 @@ def test_unknown_project_is_an_error(world, host):
 def test_project_in_its_own_folder_may_await_its_first_deploy(world):
     assert check(world, "preview")[0] == 0
     assert "warning: there is no project preview" in world.command.output
+
+
+@pytest.mark.parametrize(("is_running", "its_code", "exit_code"), [(True, 0, 0), (True, 1, 1), (False, 0, 1)])
+def test_verdict_covers_the_other_balancer(world, monkeypatch, is_running, its_code, exit_code):
+    def captured(host, arguments, **_):
+        code = its_code if host.name == "web2" else 0
+        return CompletedProcess(arguments, code, "WARNING: a list is rejected" if code else "OK: in sync", "")
+
+    monkeypatch.setattr(calls, "captured", captured)
+    world.web2.balancer = Balancer(world.web2, [world.web1, world.web2])
+    second = world.web2.docker.add(BALANCER, REGISTRAR)
+    if is_running:
+        world.web2.docker.start(second.id)
+    code, line = check(world)
+    assert (code, "the balancer on web2" in line) == (exit_code, bool(exit_code)), line
 
 
 def test_advised_restart_works_from_a_host_without_a_balancer(world):

@@ -20,8 +20,10 @@ from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError, Refused
+from rosterd_ctl.hints import rosterctl, rosterctl_on
 from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.running import HostState, lock_name
 from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
 from rosterd_ctl.state.survey import retired_on
@@ -81,7 +83,7 @@ def _show_text(done: subprocess.CompletedProcess[str], found: Findings) -> int:
 
 
 def _warn_of(found: Findings) -> None:
-    for problem in (*found.address_problems, *found.problems):
+    for problem in found.all_problems:
         print_message(f"warning: {problem}")
 
 
@@ -100,6 +102,7 @@ def _read_status(
             if found.project and not is_surveyed:
                 _survey(session)
             found = replace(found, address_problems=list(chain(*in_parallel(address_problems, session.hosts))))
+            found = replace(found, balancer_problems=_other_balancers_problems(session))
             if found.project:
                 found = _with_project(found, session)
         except FAILURES as error:  # the balancer's status is of use without the survey
@@ -109,6 +112,29 @@ def _read_status(
     if found.is_being_released:
         print_message(f"note: {found.project} is being released")
     return done, found
+
+
+def _other_balancers_problems(session: Session) -> list[str]:
+    """Return a line for each further balancer that is worse off than the one whose status is shown."""
+    others = [host for host in session.hosts if host.settings and host is not session.balancer]
+    if not others:
+        return []
+    (shown_code, _), *checks = in_parallel(_check_balancer, [session.balancer, *others])
+    problems = []
+    for host, (exit_code, text) in zip(others, checks, strict=True):
+        if exit_code > shown_code:
+            problems.append(f"the balancer on {host.name}: {text}")
+    return problems
+
+
+def _check_balancer(host: Host) -> tuple[int, str]:
+    """Return the exit code of a balancer's `status --check`, and its verdict with a remedy."""
+    container = host.engine.container(BALANCER)
+    if not container or not container["State"]["Running"]:
+        return verdict.CRITICAL, f"it does not run: {rosterctl('setup')} starts it"
+    done = calls.captured(host, ["status", "--check"])
+    text = localized(done.stdout).strip() or "it has printed no status"
+    return done.returncode, f"{text}: see {rosterctl_on(host.url, 'status')}"
 
 
 def _is_given_by_options(session: Session) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-_WORDS: Final = {0: "OK", 1: "WARNING", 2: "CRITICAL", 3: "UNKNOWN"}
+CRITICAL: Final = 2
+_WORDS: Final = {0: "OK", 1: "WARNING", CRITICAL: "CRITICAL", 3: "UNKNOWN"}
 """By the exit codes of a monitoring plugin."""
 
 
@@ -23,9 +24,15 @@ class Findings:
     failure_code: int = 0
     """The exit code of an error that has ended the survey."""
     address_problems: Sequence[str] = ()
+    balancer_problems: Sequence[str] = ()
+    """Those of the other balancers."""
+
+    @property
+    def all_problems(self) -> list[str]:
+        return [*self.address_problems, *self.balancer_problems, *self.problems]
 
     def exit_code(self, balancer_code: int) -> int:
-        return max(balancer_code, self.failure_code, int(bool(self.problems or self.address_problems)))
+        return max(balancer_code, self.failure_code, int(bool(self.all_problems)))
 
     @property
     def is_down(self) -> bool:
@@ -44,7 +51,7 @@ class Findings:
 def format_check(line: str, balancer_code: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
     exit_code = found.exit_code(balancer_code)
-    own = [*found.remarks, *found.address_problems, *found.problems]
+    own = [*found.remarks, *found.all_problems]
     text = line.strip().removeprefix(f"{_WORDS.get(balancer_code)}: ") or "the balancer has printed no status"
     parts = [*own, f"the balancer: {text}"] if exit_code > balancer_code else [text, *own]
     return check_line(exit_code, "; ".join(parts)), exit_code
@@ -58,6 +65,8 @@ def headline(balancer_headline: str, found: Findings) -> str:
     parts = found.remarks
     if found.address_problems:
         parts.append("a host's address has changed")
+    if found.balancer_problems:
+        parts.append("another balancer has a problem")
     if count := len(found.problems):
         parts.append(f"{found.project} has {count} {'problem' if count == 1 else 'problems'}")
     if not parts:
@@ -78,5 +87,6 @@ def as_json(status: str, balancer_code: int, found: Findings) -> str:
         "project": project if found.project else None,
         "unreachable_hosts": found.unreachable,
         "address_problems": found.address_problems,
+        "balancer_problems": found.balancer_problems,
     }
     return json.dumps(added | json.loads(status), indent=2)
