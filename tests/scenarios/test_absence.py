@@ -76,6 +76,8 @@ def test_balancer_dials_a_node_that_its_agent_has_forgotten(tmp_path):
         web3.crash()
         balancer.until(lambda: (tmp_path / FILE).exists() and stored() == {"web2", "web3"}, "the file", WITHIN_S)
         assert balancer.daemon.command("forget", "web3").returncode == 0
+        rows = json.loads((tmp_path / FILE).read_text())["machines"]
+        assert [row["node"] for row in rows if row["is_given_up"]] == ["web3"], "a restart would undo it"
         balancer.agent.kill()
         balancer.agent.start()
         balancer.agent.join_now(web1.agent.gossip)

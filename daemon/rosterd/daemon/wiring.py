@@ -229,7 +229,7 @@ async def _services_of_host(reconciler: Reconciler, payload: bytes) -> bytes:
 async def _forget(reconciler: Reconciler, missing: MissingSearch, payload: bytes) -> bytes:
     name = payload.decode("ascii", "replace")
     response: str = reconciler.catalog.forget(name)
-    if response == forget_query.UNKNOWN and missing.give_up(name):
+    if response == forget_query.UNKNOWN and await missing.give_up(name):
         response = forget_query.FORGOTTEN
     reconciler.wake("operator")
     return response.encode()

@@ -63,6 +63,7 @@ class MissingSearch:
         self._stored: list[Machine] = []
         self._shown: tuple[MissingNode, ...] = ()
         self._file_error = ""
+        self._storing = asyncio.Lock()
 
     async def run(self) -> None:
         """Search until cancelled."""
@@ -81,10 +82,12 @@ class MissingSearch:
                     await self._store()
                 await asyncio.sleep(self._interval_s)
 
-    def give_up(self, name: str) -> bool:
+    async def give_up(self, name: str) -> bool:
         """Stop looking for the machine of this name, and return whether it was missing."""
         was_missing = self._missing.give_up(name)
         self._publish()
+        if was_missing:
+            await self._store()  # before the operator is told, so that a restart cannot undo it
         return was_missing
 
     def _start_dials(self, dials: asyncio.TaskGroup) -> None:
@@ -127,15 +130,16 @@ class MissingSearch:
         self._show(shown)
 
     async def _store(self) -> None:
-        machines = list(self._missing.machines.values())
-        if machines == self._stored:
-            return
-        try:
-            await asyncio.to_thread(self._file.write, {"machines": [_row_of(each) for each in machines]})
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
-        else:
-            self._stored, self._file_error = machines, ""
+        async with self._storing:
+            machines = list(self._missing.machines.values())
+            if machines == self._stored:
+                return
+            try:
+                await asyncio.to_thread(self._file.write, {"machines": [_row_of(each) for each in machines]})
+            except (OSError, ValueError) as error:
+                self._log_file_error(error)
+            else:
+                self._stored, self._file_error = machines, ""
 
     def _log_file_error(self, error: Exception) -> None:
         if str(error) != self._file_error:
