@@ -102,6 +102,7 @@ def test_server_that_returns_during_its_drain_is_ready_again(balancer: Balancer,
         web.agent.set_tags(role="backend")
         balancer.until(lambda: balancer.running_server(web.name).weight == 100, "the weight")  # type: ignore[union-attr]
     assert request.status == 200
+    balancer.daemon.wait_event("servers.changed", mark, commands=[f"set server nodes/{web.name} weight 100"])
     commands = [line for event in balancer.daemon.events("servers.changed", mark) for line in event["commands"]]
     assert commands == [f"set server nodes/{web.name} weight {weight}" for weight in (0, 100)]
 
