@@ -11,6 +11,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.checks import require_data
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import placement_on
+from rosterd_ctl.planning.rollback import with_own_migrations
 from rosterd_ctl.project.model import Document, Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -132,10 +133,16 @@ def one_off(
     name: str, hosts: Sequence[HostState], history: History, urls: Collection[str], *, has_command: bool
 ) -> OneOff:
     """Return the container that `run` creates for a service. `urls` are those of `--on`. Raises Refused."""
-    project = history.current
-    if project is None or not any(host.containers for host in hosts):
+    if history.current is None or not any(host.containers for host in hosts):
         raise _nothing_runs()
     refuse_partly_down(hosts, history)
+    release = history.live_releases[-1].number
+    project = with_own_migrations(history.current, release, history)
+    if name in history.services and name not in project.services:
+        raise Refused(
+            f"the history has only the {name} of a release that was rolled back: "
+            f"check out the source that runs now, and run {rosterctl('deploy', name)}"
+        )
     require_known(name, project.services)
     service = project.services[name]
     if service.kind is Kind.DATA:
@@ -145,7 +152,7 @@ def one_off(
     ends_by_itself = service.kind is Kind.MIGRATION or history.is_job(name)
     if not has_command and not ends_by_itself:
         raise Refused(f"this would start a second {name}: give a command, as in {rosterctl('run', name, 'sh')}")
-    names = {other: _host_names(other, history) for other in project.services}
+    names = {other.name: _host_names(other, history) for other in project.services.values()}
     definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
     placed = definitions.placement.hosts[name]
     if not placed:
@@ -154,7 +161,7 @@ def one_off(
     require_data(definitions.mounts(service, host), host)
     if project.data_of(service) and _may_restore_snapshot(history):
         raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
-    return OneOff(definitions, service, host, history.live_releases[-1].number)
+    return OneOff(definitions, service, host, release)
 
 
 def _may_restore_snapshot(history: History) -> bool:
@@ -164,11 +171,11 @@ def _may_restore_snapshot(history: History) -> bool:
     return any(service.takes_snapshot for service in release.services.values())
 
 
-def _host_names(service: str, history: History) -> Sequence[str]:
+def _host_names(service: Service, history: History) -> Sequence[str]:
     """Return where a service belongs, also if no release has started it, as with a migration that was skipped."""
     layout = history.layout
-    own = [name for name, url in layout.urls.items() if url in history.services[service].hosts]
-    return history.hosts_of(service) or layout.data_hosts.get(service) or own or [layout.first_host]
+    own = [name for name, url in layout.urls.items() if url in service.hosts]
+    return history.hosts_of(service.name) or layout.data_hosts.get(service.name) or own or [layout.first_host]
 
 
 def _without(document: Document, keys: Collection[str]) -> Document:

@@ -15,6 +15,7 @@ from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
 from rosterd_ctl.planning.placement import place
+from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
@@ -112,10 +113,12 @@ class Plan:
     """A line for each change of image."""
     notes: Sequence[str]
     questions: Sequence[str]
+    returned_migrations: Sequence[str] = ()
+    """Those that a rollback makes what they were in its target, without running them."""
 
     @property
     def is_empty(self) -> bool:
-        return not self.steps and not self.removed
+        return not self.steps and not self.removed and not self.returned_migrations
 
     @property
     def all_steps(self) -> list[Step]:
@@ -234,12 +237,14 @@ class Planner:
             images=list(format_changes(changes)),
             notes=list(dict.fromkeys(self._notes(created))),
             questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
+            returned_migrations=self._returned_migrations(),
         )
 
     def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
         """Return the project that runs after this release, which the history stores.
 
         That is the requested project, but with the released definition of each service whose change is not applied.
+        A rollback applies the change of a migration without running it, so that `run` takes the right one.
         """
         services = dict(self._services)
         for service in untouched:
@@ -248,7 +253,11 @@ class Planner:
                 services[service.name] = service.without_details()
         unapplied = [service.name for service in outdated if not self._is_adopted_database(service)]
         requested = replace(self._project, services=services)
-        return requested.with_services_of(self._released, [*unapplied, *self._running_outside_file(removed)])
+        staying = {*unapplied, *self._running_outside_file(removed)} - set(self._returned_migrations())
+        return requested.with_services_of(self._released, staying)
+
+    def _returned_migrations(self) -> list[str]:
+        return changed_migrations(self._released, self._project) if self._request.is_rollback else []
 
     def _is_adopted_database(self, service: Service) -> bool:
         """Return whether plain Compose has started a data service. A rollback has to know it, to lead others there."""
@@ -322,9 +331,13 @@ class Planner:
         present = {each.service for host in self._hosts for each in host.containers}
         if self._request.is_rollback:
             present = set(filter(self._history.project_with, present))  # also what a partial release has left
-            migrations = (name for name, service in self._released.services.items() if service.kind is Kind.MIGRATION)
-            present -= {name for name in migrations if any(host.running(name) for host in self._hosts)}
+            present -= set(filter(self._is_running_migration, present))
         return sorted(present - self._services.keys() - set(self._request.inactive))
+
+    def _is_running_migration(self, name: str) -> bool:
+        newest = self._history.project_with(name)
+        is_migration = newest is not None and newest.services[name].kind is Kind.MIGRATION
+        return is_migration and any(host.running(name) for host in self._hosts)
 
     # --- the steps -------------------------------------------------------------------------------------------------
 
@@ -499,6 +512,8 @@ class Planner:
 
     def _left_reason(self, service: Service) -> str:
         """Return the plan's words for a service without a step."""
+        if service.name in self._returned_migrations():
+            return "gets that release's definition, and is not run"
         if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
             return "left alone by a rollback"
         if self._is_current(service):

@@ -1,13 +1,13 @@
-"""To which release a rollback leads. Pure."""
+"""To which release a rollback leads, and which migrations belong to that release. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.project.model import Project
+from rosterd_ctl.project.model import Kind, Project
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.drift import drift
 from rosterd_ctl.state.history import History, Outcome, Release
@@ -24,7 +24,7 @@ class Case(Enum):
     PARTIAL_ROLLBACK = auto()
     """The last rollback has succeeded only in part, and this one completes it."""
     PREVIOUS_VERSION = auto()
-    """The usual case: the last release with other sites or workers."""
+    """The usual case: the last release with other sites or workers. Without one, the last with other migrations."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ def rollback_target(
     restorable = [release for release in history.live_releases if release.project]
     for release in restorable:
         if release.number == number and release.project:
-            return Target(case, release, release.project)
+            return Target(case, release, with_own_migrations(release.project, number, history))
     choice = ", ".join(str(release.number) for release in restorable) or "none"
     raise Refused(f"release {number} is not one of the last kept releases, which are: {choice}")
 
@@ -104,4 +104,64 @@ def _previous_version(history: History) -> int:
     for release in reversed(history.live_releases):
         if release.project and release.project.version != running:
             return release.number
+    for release in reversed(history.live_releases):
+        if release.project and history.current and changed_migrations(history.current, release.project):
+            return release.number
     raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
+
+
+# --- migrations --------------------------------------------------------------------------------------------------
+
+
+def changed_migrations(before: Project, after: Project) -> list[str]:
+    """Return the migrations that differ between two projects, or that only one of them has."""
+    changed = []
+    for name in _migrations_in(before, after):
+        old, new = before.services.get(name), after.services.get(name)
+        if old is None or new is None or old.version != new.version:
+            changed.append(name)
+    return changed
+
+
+def with_own_migrations(project: Project, number: int, history: History) -> Project:
+    """Return the stored project of a live release, with the migrations that belong to its sites and workers.
+
+    Up to 0.6.0, a rollback stored the migrations of the release that it left. They give way to those of its target.
+    """
+    rollback, run_since = _rollback_behind(number, history)
+    if rollback is None or rollback.rollback_to is None:
+        return project
+    target = history.releases[rollback.rollback_to - 1]
+    if target.project:
+        returned = with_own_migrations(target.project, target.number, history)
+        return project.with_services_of(returned, set(changed_migrations(project, returned)) - run_since)
+
+    # The target's definitions are forgotten, but the history still names the images that it has run.
+    services = dict(project.services)
+    for migration in project.services_of_kind(Kind.MIGRATION):
+        has_run_in_target = migration.name in target.hosts
+        has_other_image = target.images.get(migration.name) not in (None, str(migration.image))
+        if has_run_in_target and has_other_image and migration.name not in run_since:
+            del services[migration.name]
+    return replace(project, services=services)
+
+
+def _rollback_behind(number: int, history: History) -> tuple[Release | None, set[str]]:
+    """Return the rollback whose sites and workers a release has, if any, and the services that have started since."""
+    started: set[str] = set()
+    for release in reversed(history.releases[:number]):
+        if not release.is_live:
+            continue
+        if release.rollback_to:
+            return release, started
+        if not release.is_restart and (release.replaced or release.removed):
+            break
+        started.update(release.hosts)
+    return None, started
+
+
+def _migrations_in(*projects: Project) -> list[str]:
+    """Return the services that are a migration in each of these projects that has them."""
+    services = [service for project in projects for service in project.services.values()]
+    other_kinds = {service.name for service in services if service.kind is not Kind.MIGRATION}
+    return sorted({service.name for service in services} - other_kinds)
