@@ -163,14 +163,24 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl leave --on ssh://web2",
         "rosterctl leave --purge --on ssh://staging",
         "rosterctl ready @web2",
-        "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.new && mv ~/shop.new ~/shop.sql)",
-        "rosterctl deploy --new-data db",
-        "rosterctl exec db psql -U postgres <~/shop.sql",
         (
-            "grep -q 'dump complete' ~/shop.sql "
+            "(umask 077 && rosterctl exec db pg_dump -U postgres >~/shop.new "
+            "&& tail ~/shop.new | grep -q '^-- .* dump complete' && mv ~/shop.new ~/shop.sql)"
+        ),
+        "rosterctl deploy --new-data db",
+        (
+            "tail ~/shop.sql | grep -q '^-- .* dump complete' "
+            "  && { cat ~/shop.sql && echo 'SAVEPOINT whole_dump;'; } "
+            "| rosterctl exec db psql -U postgres -v AUTOCOMMIT=off -v ON_ERROR_STOP=1 "
+            "    -f - -c 'RELEASE whole_dump; COMMIT' "
+            "  || { echo 'FAILED: the dump is not whole, or was not loaded'; false; }"
+        ),
+        (
+            "tail ~/shop.sql | grep -q '^-- .* dump complete' "
             "  && rosterctl maint --service shop.example.org "
-            "  && rosterctl exec db psql -U postgres -1 -v ON_ERROR_STOP=1 "
-            "-c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - <~/shop.sql "
+            "  && { cat ~/shop.sql && echo 'SAVEPOINT whole_dump;'; } "
+            "| rosterctl exec db psql -U postgres -v AUTOCOMMIT=off -v ON_ERROR_STOP=1 "
+            "    -c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public' -f - -c 'RELEASE whole_dump; COMMIT' "
             "  && rosterctl run migrate "
             "  && rosterctl ready --service shop.example.org "
             "  || { echo 'FAILED: the dump is not whole, or a step above has failed'; false; }"
