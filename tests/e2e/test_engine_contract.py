@@ -14,20 +14,37 @@ from tests.support.engine_contract import EngineContract, Subject
 pytestmark = pytest.mark.usefixtures("images")
 
 
+def wait_until(condition):
+    until(condition, "the container's state")
+
+
+def remove_project(api, project):
+    own = {"label": [f"{PROJECT}={project}"]}
+    for container in api.containers(all=True, filters=own):
+        api.remove_container(container["Id"], force=True)
+    for volume in api.volumes(own)["Volumes"] or ():
+        api.remove_volume(volume["Name"])
+    for network in api.networks(filters=own):
+        api.remove_network(network["Id"])
+
+
 @pytest.fixture
 def subject(tmp_path):
+    def count_answers(container_id, name):
+        _, output, _ = engine.execute(container_id, ["getent", "ahostsv4", name])
+        return len({line.split()[0] for line in output.splitlines()})
+
     project = f"rosterd-test-{uuid4().hex[:8]}"
     with connect(OWN_ENGINE) as engine:
-        api, own = engine.api, {"label": [f"{PROJECT}={project}"]}
+        api = engine.api
         template = api.create_container("rosterd-base", ["true"], entrypoint=["env"])["Id"]
         api.commit(template, project, "1")
         api.remove_container(template)
         host = Host("", engine, "here", "", "", f"{project}:1")
-        yield Subject(host, project, str(tmp_path), lambda condition: until(condition, "the container's state"))
-        for container in api.containers(all=True, filters=own):
-            api.remove_container(container["Id"], force=True)
-        for volume in api.volumes(own)["Volumes"] or ():
-            api.remove_volume(volume["Name"])
+        subject = Subject(host, project, str(tmp_path), wait_until, count_answers)
+        yield subject
+        remove_project(api, subject.neighbour.project)
+        remove_project(api, project)
         engine.untag(host.image)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 from docker.errors import APIError, NotFound
@@ -17,17 +17,28 @@ from tests.simulation.releases.docker import archive_of
 
 @dataclass
 class Subject:
-    """`host.image` is the only name of an image with `sleep`, `true` and `false`. `folder` is a path on the host."""
+    """`host.image` is the only name of an image with `sleep`, `true` and `false`. `folder` is a path on the host.
+
+    `count_answers` takes a container's id and a name, and returns how many addresses that name has there.
+    """
 
     host: Host
     project: str
     folder: str
     until: Callable[[Callable[[], object]], object]
+    count_answers: Callable[[str, str], int]
 
-    def create(self, count=1, named_volumes=(), **keys):
+    @property
+    def neighbour(self):
+        return replace(self, project=f"{self.project}-neighbour")
+
+    def create(self, count=1, named_volumes=(), network="", **keys):
         service = {"image": self.host.image, "pull_policy": "never", "command": ["sleep", "300"]}
         service |= {"network_mode": "none", "stop_signal": "SIGKILL", **keys}
         document = {"name": self.project, "services": {"app": service}, "volumes": dict(named_volumes)}
+        if network:
+            del service["network_mode"]
+            service["networks"], document["networks"] = {"default": None}, {"default": {"name": network}}
         return self.host.create(document, "app", count)
 
     def containers(self):
@@ -88,6 +99,38 @@ class EngineContract:
         assert container.mounts["/data"].source == name
         remove(api, container.id)
         assert name in {volume["Name"] for volume in api.volumes()["Volumes"]}
+
+    def test_a_volume_keeps_the_label_of_its_creator_and_goes_only_without_containers(self, subject):
+        api, name = subject.host.engine.api, f"{subject.project}_data"
+        mounts = [{"type": "volume", "source": "data", "target": "/data"}]
+        (first,) = subject.create(volumes=mounts, named_volumes={"data": {"name": name}})
+        (second,) = subject.neighbour.create(volumes=mounts, named_volumes={"data": {"name": name, "external": True}})
+        (volume,) = (volume for volume in api.volumes()["Volumes"] if volume["Name"] == name)
+        assert volume["Labels"][PROJECT] == subject.project
+        remove(api, first.id)
+        with pytest.raises(APIError, match="in use"):
+            api.remove_volume(name)
+        remove(api, second.id)
+        api.remove_volume(name)
+        with pytest.raises(NotFound):
+            api.remove_volume(name)
+
+    def test_a_name_leads_to_the_running_containers_of_all_projects_on_a_network(self, subject):
+        api, network = subject.host.engine.api, f"{subject.project}-lan"
+        (own,) = subject.create(network=network)
+        (other,) = subject.neighbour.create(network=network)
+        assert "app" in api.inspect_container(other.id)["NetworkSettings"]["Networks"][network]["Aliases"]
+        api.start(own.id)
+        assert subject.count_answers(own.id, "app") == 1
+        api.start(other.id)
+        assert subject.count_answers(own.id, "app") == 2
+        with pytest.raises(APIError, match="active endpoints"):
+            api.remove_network(network)
+        stop(api, own.id)
+        stop(api, other.id)
+        api.remove_network(network)
+        with pytest.raises(NotFound):
+            api.start(own.id)
 
     def test_a_missing_folder_is_created_by_a_start_and_not_by_a_probe(self, subject):
         host, path = subject.host, f"{subject.folder}/data"

@@ -1,11 +1,20 @@
 """Runs rosterctl's releases in virtual time, on hosts that exist only in memory.
 
-The releaser, the lock's warden and the state machine of a site's deploy are the real ones.
+The commands, the lock's warden, the snapshots and the state machine of a site's deploy are the real ones.
 
-    scheduler   threads, clocks and signals
-    docker      one host's Docker; tests/support/engine_contract.py compares it with a real one
-    balancer    who gets the requests, and the balancer's side of a deploy
-    connection  the `Engine` through which a command reaches a host
-    world       a project on two hosts; tests/unit/ctl/test_releases.py shows how a test uses it
-    sequences   seeded commands and accidents, and the laws
+    scheduler       threads, clocks and signals
+    docker          one host's Docker; tests/support/engine_contract.py compares it with a real one
+    helpers         the snapshots' copier, and the programs with which `down` lists and deletes files
+    balancer        who gets the requests, and the balancer's side of a deploy
+    connection      the `Engine` through which a command reaches a host
+    laptop          the command `docker`, as far as `run` and `down` need it
+    world           a project on two hosts; tests/unit/ctl/test_releases.py shows how a test uses it
+    sequences       seeded releases and accidents, and the laws about what runs
+
+The data sequences add a preview on the same hosts, and `down`, `run` and `restore-snapshot`. At each step of a command,
+visitors write rows into real files, and the command may be killed or cancelled, or lose the host of the data.
+
+    apps            how sites, jobs and migrations write and destroy rows
+    writes          each acknowledged write, what a person has agreed to lose, and the laws about both
+    data_sequences  seeded commands and accidents for two projects
 """

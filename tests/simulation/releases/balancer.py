@@ -52,6 +52,8 @@ class _Watch:
     heard_at: float = 0.0
     phase_since: float = 0.0
     worse: Worse | None = None
+    has_held: bool = False
+    is_visited: bool = False
 
     def side_of(self, member):
         return self.switch.side_of(member.identity, self.present_before)
@@ -86,6 +88,16 @@ class Balancer:
         preferred = [member for member in up if watch.side_of(member) is not idle_side(phase)]
         return preferred if preferred or is_held else up
 
+    def route(self, site, choose):
+        """Return the member that gets one request, if any does. `choose` picks it from a list."""
+        members = self.serving(site)
+        if not members:
+            return None
+        member, watch = choose(members), self._watches.get(site)
+        if watch and watch.side_of(member) is not Side.OLD:
+            watch.is_visited = True
+        return member
+
     def _machines_in_reach(self):
         if not self._machine.is_reachable:
             return [self._machine]
@@ -96,7 +108,7 @@ class Balancer:
         self._retired.update(*(machine.retired for machine in machines))
         for machine in machines:
             for container in machine.docker.all():
-                if container.status == "running" and "rosterd.hosts" in container.labels:
+                if container.status == "running" and "rosterd.hosts" in container.labels and not container.is_one_off:
                     listens = container.behaviour in (Behaviour.RUNS, Behaviour.FAILS_REQUESTS)
                     is_checked = self._scheduler.now >= container.started_at + FIRST_CHECK_S
                     is_barred = container.id[:ID_LENGTH] in self._retired or container in self.drained
@@ -121,7 +133,7 @@ class Balancer:
         rows = defaultdict(list)
         for member in self._members():
             row = dict.fromkeys(("out_by_agent", "out_by_tracked", "down_reason", "manual_state", "weight_reason"))
-            row |= {"name": member.identity, "state": "ready", "up": member.is_up}
+            row |= {"name": member.identity, "state": "ready", "up": member.is_up, "sessions": 0}
             if member.container in self.drained:
                 row |= {"state": "drain", "manual_state": "drain"}
             if member.is_up and member not in self.serving(member.site):
@@ -130,8 +142,20 @@ class Balancer:
         usual = {"source": "declared", "maintenance": False, "missing_auth_server": None, "checks_ignored": False}
         services = [usual | {"name": site, "servers": servers} for site, servers in rows.items()]
         for service in services:
+            service["forgotten_in_s"] = None
             service["routing"] = {"urls": [f"http://{service['name'].partition('/')[2]}.example.org/"]}
-        return {"haproxy": {"reachable": True}, "services": services, "declaration_errors": [], "barred": []}
+        return {
+            "haproxy": {"reachable": True, "old_workers": []},
+            "services": services,
+            "declaration_errors": [],
+            "barred": [],
+            "deploys": self._deploys(),
+        }
+
+    def _deploys(self):
+        """It vouches whenever that is true. A real balancer does so less often, which can only keep more data."""
+        watches = [watch for watch in self._watches.values() if watch.switch.phase is not Phase.OVER]
+        return [{"name": watch.switch.name, "unvisited": watch.has_held and not watch.is_visited} for watch in watches]
 
     def members(self):
         tags = {machine.name: {HOST: machine.name, LIST_PORT: "1"} for machine in self._machines_in_reach()}
@@ -141,6 +165,18 @@ class Balancer:
                 tags[member.identity][RETIRED] = "1"
         usual = {"role": "web", "status": "alive"}
         return {"members": [usual | {"name": name, "node": name, "tags": tags[name]} for name in tags]}
+
+    # --- what `down` needs ----------------------------------------------------------------------------------------
+
+    def claims(self):
+        """Return the stored claims. This balancer forgets a site together with its last member."""
+        places = defaultdict(list)
+        for member in self._members():
+            places[member.site].append(f"{member.host}/{member.site}")
+        return {"services": {site: {"places": found} for site, found in places.items()}}
+
+    def drain(self, nodes):
+        self.drained.update(member.container for member in self._members() if member.identity in nodes)
 
     # --- `rosterd deploy-step --protocol` --------------------------------------------------------------------------
 
@@ -228,6 +264,7 @@ class Balancer:
             watch.phase_since = now
         phase = max(switch.phase, watch.switch.phase)
         watch.switch, watch.heard_at = replace(switch, phase=phase, new=switch.new or watch.switch.new), now
+        watch.has_held |= switch.holds_requests
         sides = [watch.side_of(member) for member in members if member.is_up]
         new_up = sides.count(Side.NEW)
         return Standing(

@@ -8,6 +8,7 @@ from functools import partial
 
 from docker.errors import APIError
 
+from rosterd_ctl.commands.down.sites import CLAIMS
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
 from rosterd_ctl.remote.snapshots import LISTING_PROGRAM
@@ -163,6 +164,9 @@ class FakeEngine(Engine):
 
     def read(self, container, path):
         """Packing and unpacking would take a fifth of a simulation's time."""
+        if path == CLAIMS:
+            self.api.use("read")
+            return json.dumps(self.api.machine.balancer.claims()).encode()
         return self.api.read(container, path)
 
     def execute(self, container, command):
@@ -175,6 +179,9 @@ class FakeEngine(Engine):
                 return 0, json.dumps(self.api.machine.balancer.status()), ""
             case ["rosterd", "members", "--json"]:
                 return 0, json.dumps(self.api.machine.balancer.members()), ""
+            case ["rosterd", "maint", "--reason=rosterctl down", "--force", *nodes]:
+                self.api.machine.balancer.drain(nodes)
+                return 0, "", ""
         return self.api.machine.programs[tuple(command)](container)
 
     def converse(self, _container, _command):

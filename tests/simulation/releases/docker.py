@@ -7,6 +7,8 @@ import hashlib
 import io
 import json
 import math
+import re
+import shutil
 import tarfile
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -18,7 +20,8 @@ from requests import Response
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.engine import files_in
-from rosterd_ctl.remote.running import PROJECT, SERVICE
+from rosterd_ctl.remote.running import ONE_OFF, PROJECT, SERVICE
+from tests.simulation.releases.helpers import run_helper
 
 LIFE_S = 2.0
 """How long a program runs that ends by itself, and how long Docker waits before it starts it again."""
@@ -34,7 +37,10 @@ class Behaviour(StrEnum):
 
 @dataclass(eq=False)
 class Container:
-    """`mounts` has a volume or a path for each target, and whether it may be written."""
+    """`mounts` has a volume or a path for each target, and whether it may be written.
+
+    `networks` has its aliases on each network. Only a helper of rosterd has an `entrypoint`, and prints `output`.
+    """
 
     id: str
     name: str
@@ -51,6 +57,19 @@ class Container:
     started_at: float = 0.0
     changes_at: float = math.inf
     is_stopped_by_hand: bool = False
+    networks: dict = field(default_factory=dict)
+    removes_itself: bool = False
+    entrypoint: tuple = ()
+    binds: tuple = ()
+    output: str = ""
+
+    @property
+    def project(self):
+        return self.labels.get(PROJECT, "")
+
+    @property
+    def is_one_off(self):
+        return self.labels.get(ONE_OFF) == "True"
 
     @property
     def service(self):
@@ -99,12 +118,15 @@ class Docker:
         self.name, self.root, self._scheduler = name, root, scheduler
         self.broken, self.on_start = set(), lambda _container: None
         self._containers, self._images, self._tags, self._volumes, self._numbers = {}, {}, {}, {}, count()
+        self._volume_details, self._networks = {}, {}
 
     # --- what a test does and sees ---------------------------------------------------------------------------------
 
     def all(self):
-        for container in self._containers.values():
+        for container in list(self._containers.values()):
             container.catch_up(self._scheduler.now)
+            if container.removes_itself and container.status == "exited":
+                del self._containers[container.id]
         return list(self._containers.values())
 
     def running(self, service):
@@ -113,6 +135,18 @@ class Docker:
     def path_of(self, source):
         """Return where a volume or a path of this host really lies."""
         return self.root / source.lstrip("/") if source.startswith("/") else self._volumes[source]
+
+    def has(self, source):
+        return self.path_of(source).exists() if source.startswith("/") else source in self._volumes
+
+    def resolve(self, asking, name):
+        """Return the containers to which Docker's DNS leads a name."""
+        found = []
+        for container in self.all():
+            shared = container.networks.keys() & asking.networks.keys()
+            if container.status == "running" and any(name in container.networks[network] for network in shared):
+                found.append(container)
+        return found
 
     def build(self, name, version, behaviours=()):
         """`behaviours` are by the first word of a command. Return the image as it is inspected."""
@@ -143,31 +177,57 @@ class Docker:
     # --- the command `docker` --------------------------------------------------------------------------------------
 
     def compose_create(self, document, service, total):
-        project, definition = document["name"], document["services"][service]
-        for volume in document["volumes"].values():
-            if volume.get("external") and volume["name"] not in self._volumes:
-                raise CtlError(f"Compose cannot create {service}: external volume {volume['name']} not found")
-        if definition["image"] not in self._tags:
-            raise CtlError(f"Compose cannot create {service}: no such image")
-        labels = {PROJECT: project, SERVICE: service, "com.docker.compose.oneoff": "False"}
+        project = document["name"]
+        self._require_parts(document, service)
+        labels = {PROJECT: project, SERVICE: service, ONE_OFF: "False"}
         present = [container for container in self.all() if labels.items() <= container.labels.items()]
         last = max((int(container.labels[_NUMBER]) for container in present), default=0)
         for number in range(last + 1, last + 1 + total - len(present)):
-            self.add(
-                f"{project}-{service}-{number}",
-                definition["image"],
-                labels=definition.get("labels", {}) | labels | {_NUMBER: str(number)},
-                mounts={mount["target"]: self._mount(document, mount) for mount in definition.get("volumes", ())},
-                environment=definition.get("environment", {}),
-                policy=definition.get("restart", "no"),
-                command=definition.get("command", [service])[0],
-            )
+            self._add_defined(document, service, f"{project}-{service}-{number}", labels | {_NUMBER: str(number)})
+
+    def compose_run(self, document, service, name, command=()):
+        """Create the container of `compose run --rm`, and return it."""
+        self._require_parts(document, service)
+        labels = {PROJECT: document["name"], SERVICE: service, ONE_OFF: "True"}
+        container = self._add_defined(document, service, name, labels)
+        container.removes_itself = True
+        container.networks = {network: [name] for network in container.networks}
+        if command:
+            container.command = command[0]
+        return container
+
+    def _require_parts(self, document, service):
+        for kind, present in (("volume", self._volumes), ("network", self._networks)):
+            for part in document.get(f"{kind}s", {}).values():
+                if part.get("external") and part["name"] not in present:
+                    raise CtlError(f"Compose cannot create {service}: external {kind} {part['name']} not found")
+        if document["services"][service]["image"] not in self._tags:
+            raise CtlError(f"Compose cannot create {service}: no such image")
+
+    def _add_defined(self, document, service, name, labels):
+        definition, networks = document["services"][service], {}
+        for key, endpoint in definition.get("networks", {}).items():
+            network = document["networks"][key]["name"]
+            if network not in self._networks:
+                self.create_network(network, labels={PROJECT: document["name"]})
+            networks[network] = [name, service, *(endpoint or {}).get("aliases", ())]
+        return self.add(
+            name,
+            definition["image"],
+            labels=definition.get("labels", {}) | labels,
+            mounts={mount["target"]: self._mount(document, mount) for mount in definition.get("volumes", ())},
+            environment=definition.get("environment", {}),
+            policy=definition.get("restart", "no"),
+            command=definition.get("command", [service])[0],
+            networks=networks,
+        )
 
     def _mount(self, document, mount):
         source = mount.get("source")
         if mount["type"] == "volume":
+            labels = {PROJECT: document["name"]} if source else None
             source = document["volumes"][source]["name"] if source else self._new_id()
-            self._volumes.setdefault(source, self.root / "volumes" / self._new_id())
+            self.create_volume(source, labels=labels)
         return source, not mount.get("read_only")
 
     def save(self, name):
@@ -185,6 +245,7 @@ class Docker:
                 "Labels": container.labels,
                 "State": container.status,
                 "Ports": [],
+                "NetworkSettings": {"Networks": {network: {"Aliases": None} for network in container.networks}},
                 "Mounts": container.described_mounts(),
             }
             for container in reversed(self._matching(filters))
@@ -202,6 +263,7 @@ class Docker:
             "Config": {"Labels": container.labels, "Env": environment},
             "HostConfig": {"RestartPolicy": {"Name": container.policy, "MaximumRetryCount": 0}},
             "Mounts": container.described_mounts(),
+            "NetworkSettings": {"Networks": {name: {"Aliases": own} for name, own in container.networks.items()}},
             "State": {
                 "Status": container.status,
                 "Running": container.is_running,
@@ -213,16 +275,19 @@ class Docker:
     def create_host_config(self, **options):
         return options
 
-    def create_container(self, image, host_config):
+    def create_container(self, image, host_config, entrypoint=(), name="", **_options):
         for mount in host_config.get("mounts", ()):
             if not self.path_of(mount["Source"]).exists():
                 raise _error(400, "bind source path does not exist")
-        return {"Id": self.add(self._new_id(), image).id}
+        binds = tuple(host_config.get("binds", ()))
+        return {"Id": self.add(name or self._new_id(), image, entrypoint=tuple(entrypoint), binds=binds).id}
 
     def start(self, reference):
         container = self._find(reference)
         if container.is_running:
             return
+        if missing := container.networks.keys() - self._networks.keys():
+            raise _error(404, f"network {min(missing)} not found")
         for source, _ in container.mounts.values():
             with contextlib.suppress(FileExistsError):
                 self.path_of(source).mkdir(parents=True)
@@ -232,6 +297,14 @@ class Docker:
         container.restarts, container.is_stopped_by_hand = 0, False
         container.run(self._scheduler.now)
         self.on_start(container)
+        if container.entrypoint:
+            exit_code, container.output = run_helper(self, container)
+            container.end(exit_code)
+
+    def wait(self, reference, **_options):
+        container = self._find(reference)
+        assert not container.is_running, "only a helper is waited for, and that ends within its start"
+        return {"StatusCode": container.exit_code}
 
     def stop(self, reference, **_options):
         container = self._find(reference)
@@ -245,14 +318,17 @@ class Docker:
     def rename(self, reference, name):
         self._find(reference).name = name
 
-    def remove_container(self, reference, *, force=False):
+    def remove_container(self, reference, *, force=False, v=False):
         container = self._find(reference)
         if container.is_running and not force:
             raise _error(409, "it is running")
         del self._containers[container.id]
+        assert not (v and container.mounts), "the removal of anonymous volumes is not simulated"
 
     def logs(self, reference, *, timestamps=False, **_options):
         container = self._find(reference)
+        if container.entrypoint:
+            return container.output.encode()
         stamp = f"{datetime.fromtimestamp(container.started_at, UTC):%Y-%m-%dT%H:%M:%S.%f}000Z " if timestamps else ""
         return f"{stamp}this is {container.version}\n".encode()
 
@@ -284,8 +360,12 @@ class Docker:
                 del self._containers[container.id]
 
     def _matching(self, filters):
-        labels = {tuple(label.split("=", 1)) for label in (filters or {}).get("label", ())}
-        return [container for container in self.all() if labels <= container.labels.items()]
+        filters, found = filters or {}, self.all()
+        for key, has_value, value in (label.partition("=") for label in filters.get("label", ())):
+            found = [each for each in found if key in each.labels and (not has_value or each.labels[key] == value)]
+        if "name" in filters:
+            found = [each for each in found if re.search(filters["name"], each.name)]
+        return found
 
     def _find(self, reference):
         for container in self.all():
@@ -336,15 +416,44 @@ class Docker:
 
     # --- the rest --------------------------------------------------------------------------------------------------
 
+    def create_volume(self, name, labels=None):
+        """A volume that exists stays as it is, with its labels."""
+        folder = self.root / "volumes" / self._new_id()
+        if name not in self._volumes:
+            self._volumes[name] = folder
+            self._volume_details[name] = {"Labels": labels, "CreatedAt": _stamp(self._scheduler.now)}
+
     def volumes(self):
-        return {"Volumes": [{"Name": name, "Driver": "local", "Options": None} for name in self._volumes]}
+        described = []
+        for name in self._volumes:
+            usual = {"Name": name, "Driver": "local", "Options": None, "Mountpoint": f"/var/lib/docker/volumes/{name}"}
+            described.append(usual | self._volume_details[name])
+        return {"Volumes": described}
+
+    def remove_volume(self, name):
+        if name not in self._volumes:
+            raise _error(404, f"no such volume: {name}")
+        if any(source == name for container in self.all() for source, _ in container.mounts.values()):
+            raise _error(409, "volume is in use")
+        shutil.rmtree(self._volumes.pop(name), ignore_errors=True)
 
     def prune_volumes(self, _filters=None):
         used = {source for container in self.all() for source, _ in container.mounts.values()}
         self._volumes = {name: folder for name, folder in self._volumes.items() if name in used}
 
+    def create_network(self, name, labels=None):
+        usual = {"Driver": "bridge", "Options": {}, "Internal": False, "EnableIPv6": False, "IPAM": {"Config": []}}
+        self._networks[name] = usual | {"Name": name, "Labels": labels or {}}
+
     def networks(self):
-        return []
+        return list(self._networks.values())
+
+    def remove_network(self, name):
+        if name not in self._networks:
+            raise _error(404, f"network {name} not found")
+        if any(container.is_running and name in container.networks for container in self.all()):
+            raise _error(403, f"network {name} has active endpoints")
+        del self._networks[name]
 
     def info(self):
         return {"SystemTime": _stamp(self._scheduler.now)}

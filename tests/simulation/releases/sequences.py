@@ -43,10 +43,10 @@ FLAWS = (
 )
 
 
-def violation(seed):
+def violation(seed, kind=None):
     """Return nothing if the laws hold, and otherwise the sequence up to the broken one."""
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, closing(World(Path(folder))) as world:
-        sequence = Sequence(world, seed)
+        sequence = (kind or Sequence)(world, seed)
         try:
             sequence.play()
         except AssertionError as error:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
-from rosterd_ctl.commands import deploy, restart, rollback
+from rosterd_ctl.commands import deploy, restart, restore_snapshot, rollback
+from rosterd_ctl.commands import exec as exec_command
+from rosterd_ctl.commands.down import command as down
 from rosterd_ctl.commands.project import ChosenProject
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Connections, Options, Session
@@ -31,12 +33,13 @@ from rosterd_node.lock.protocol import HISTORY
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link, Machine
 from tests.simulation.releases.docker import Behaviour
+from tests.simulation.releases.laptop import HOST_VARIABLE
 from tests.simulation.releases.scheduler import Process, Scheduler
 
 PROJECT = "shop"
 MAX_COMMAND_S = 900
 MAX_CALLS = 100_000
-STEPS = ("compose_create", "start", "stop", "update_container", "record")
+STEPS = ("compose_create", "start", "stop", "update_container", "record", "remove_volume", "remove_network", "program")
 """A call is a step if it is one of these, or the first after a message."""
 
 NAMED_VOLUME = {"type": "volume", "source": "db", "target": "/data"}
@@ -62,6 +65,7 @@ class Command(Process):
     steps: int = 0
     calls: int = 0
     has_printed: bool = False
+    on_call: Callable[[str], None] = lambda _call: None
 
     @property
     def last_line(self):
@@ -74,6 +78,9 @@ class Command(Process):
 
     def flush(self):
         pass
+
+    def isatty(self):
+        return True
 
 
 @dataclass
@@ -92,8 +99,26 @@ class Accident:
         return self.at in command.output if isinstance(self.at, str) else command.steps >= self.at
 
 
+@dataclass
+class Source:
+    """What the user has of one project. `volumes` and `networks` are as Compose prints them."""
+
+    name: str
+    services: dict
+    volumes: dict
+    networks: dict = field(default_factory=dict)
+    images: dict = field(default_factory=dict)
+
+
+def own_volumes(project):
+    return {key: {"name": f"{project}_{key}"} for key in ("db", "uploads")}
+
+
 class World:
-    """A test edits `services` and `hosts` as it would the Compose file. Close it at the end."""
+    """A test edits `services` and `hosts` as it would the Compose file. Close it at the end.
+
+    The commands act on the project of `source`. `on_call` hears of each call to a host, before any accident.
+    """
 
     def __init__(self, folder):
         self.scheduler, self._folder = Scheduler(), folder
@@ -105,18 +130,31 @@ class World:
         self.web1.docker.start(self.web1.docker.add(BALANCER, REGISTRAR, policy="always").id)
         self.hosts = ["web1", "web2"]
         on_web1 = {"x-rosterd": {"hosts": ["web1"]}}
-        self.services = {
+        services = {
             "db": {"image": "db", "restart": "unless-stopped", "volumes": [NAMED_VOLUME], **on_web1},
             "migrate": {"image": "app", "depends_on": {"db": {"condition": "service_started"}}, **on_web1},
             "web": site("web"),
             "worker": worker(),
         }
-        self.images, self.versions, self._builds = {}, {}, {}
-        self.command = Command()
+        self.source = Source(PROJECT, services, own_volumes(PROJECT))
+        self.versions, self._builds = {}, {}
+        self.command, self.on_call = Command(), lambda: None
         self.environ = {}
         """For the programs that a command runs against a host."""
         self.build("db")
         self.build()
+
+    @property
+    def services(self):
+        return self.source.services
+
+    @services.setter
+    def services(self, services):
+        self.source.services = services
+
+    @property
+    def images(self):
+        return self.source.images
 
     def close(self):
         self.scheduler.close()
@@ -127,7 +165,8 @@ class World:
         """Build the next version, such as `app2`, in which these services behave in another way."""
         version = f"{image}{next(self._builds.setdefault(image, count(1)))}"
         behaviours = {"migrate": Behaviour.COMPLETES} | behaviours
-        self.images[image] = self.laptop.docker.build(f"{image}:latest", version, behaviours)
+        name = image if self.source.name == PROJECT else f"{self.source.name}-{image}"
+        self.images[image] = self.laptop.docker.build(f"{name}:latest", version, behaviours)
         self.versions[fingerprint_of(self.images[image])] = version
         return version
 
@@ -162,6 +201,19 @@ class World:
         action = partial(restart.restart, named=named, with_dependents=with_dependents)
         return self.run(restart.NEEDS, action, accidents, Judging(given_wait_s=20, watch_s=3))
 
+    def down(self, *, volumes=False, accidents=()):
+        action = partial(down.take_down, deletes_data=volumes)
+        return self.run(down.NEEDS, action, accidents, confirmed_name=self.source.name if volumes else None)
+
+    def run_job(self, service, *command, accidents=()):
+        """`rosterctl run` in a terminal. This and the next need `laptop.simulated_programs`."""
+        call = exec_command.Call(service, command, options=(), has_terminal=True)
+        return self.run(exec_command.NEEDS, partial(exec_command.run, call=call, entrypoint=None), accidents)
+
+    def restore(self, number, *, starts=True, accidents=()):
+        action = partial(restore_snapshot.restore, number=number, starts=starts)
+        return self.run(restore_snapshot.NEEDS, action, accidents, Judging(given_wait_s=20))
+
     def wait(self, seconds):
         self.scheduler.run_until(lambda: False, seconds)
 
@@ -191,17 +243,19 @@ class World:
 
     def served(self, service="web"):
         """Return the versions that get a site's requests."""
-        return {member.container.version for member in self.balancer.serving(f"{PROJECT}/{service}")}
+        return {member.container.version for member in self.balancer.serving(f"{self.source.name}/{service}")}
 
-    def history(self):
-        files = [machine.docker.path_of(f"{project_folder(PROJECT)}/{HISTORY}") for machine in self.reachable]
+    def history(self, project=""):
+        path = f"{project_folder(project or self.source.name)}/{HISTORY}"
+        files = [machine.docker.path_of(path) for machine in self.reachable]
         return newest([History(), *(parse_history(file.read_bytes(), "") for file in files if file.exists())])
 
     # --- one command -----------------------------------------------------------------------------------------------
 
     def _read_checkout(self):
-        volumes = {key: {"name": f"{PROJECT}_{key}"} for key in ("db", "uploads")}
-        written = {"name": PROJECT, "services": self.services, "volumes": volumes}
+        source = self.source
+        written = {"name": source.name, "services": self.services, "volumes": source.volumes}
+        written["networks"] = source.networks
         config, images = deepcopy(written), {}
         for name, service in config["services"].items():
             image = service["image"]
@@ -220,6 +274,7 @@ class World:
             command.steps += call in STEPS or command.has_printed
             command.has_printed = False
             assert command.calls < MAX_CALLS, f"it is in a loop:\n{command.output[-2000:]}"
+            self.on_call()
             for accident in accidents:
                 if accident.is_due(command):
                     accident.has_happened = True
@@ -239,10 +294,10 @@ class World:
                 command.exit_code, command.is_dead = exit_code, True
 
         selection = selection or Selection()
-        targets = Targets(selection.name or PROJECT, selection.hosts or self.hosts)
+        targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts)
         chosen = ChosenProject(selection, SimpleNamespace(person=lambda: "ann", has_project=True), targets)
         options = Options(yes=True, judging=judging or Judging(), **options)
-        command = self.command = Command()
+        command = self.command = Command(on_call=on_call)
         task = self.scheduler.spawn(main, command, is_main=True)
         with contextlib.redirect_stdout(command), contextlib.redirect_stderr(command):
             self.scheduler.run_until(lambda: task.is_done, MAX_COMMAND_S)
@@ -253,5 +308,6 @@ class World:
     def _connect(self, machine, on_call):
         if not machine.is_reachable:
             raise Refused(f"Docker does not respond at {machine.name}")
-        engine, settings = FakeEngine(Link(machine, on_call), self.environ), "/etc/rosterd" if machine.balancer else ""
+        engine = FakeEngine(Link(machine, on_call), self.environ | {HOST_VARIABLE: machine.name})
+        settings = "/etc/rosterd" if machine.balancer else ""
         return Host(machine.name, engine, machine.name, f"192.0.2.{machine.name[-1]}", settings, REGISTRAR)

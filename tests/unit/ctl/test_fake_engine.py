@@ -15,9 +15,14 @@ def subject(tmp_path):
         machine.scheduler.sleep(10)
         assert condition()
 
+    def count_answers(container_id, name):
+        (asking,) = (container for container in machine.docker.all() if container.id == container_id)
+        return len(machine.docker.resolve(asking, name))
+
     machine = Machine("web1", tmp_path, Scheduler())
     machine.docker.build("app:1", "app1", {"true": Behaviour.COMPLETES, "false": Behaviour.CRASHES})
-    return Subject(Host("", FakeEngine(Link(machine), {}), "web1", "", "", "app:1"), "shop", "/srv", until)
+    host = Host("", FakeEngine(Link(machine), {}), "web1", "", "", "app:1")
+    return Subject(host, "shop", "/srv", until, count_answers)
 
 
 class TestFakeEngine(EngineContract):

@@ -1,0 +1,44 @@
+"""The programs of rosterd's short-lived containers. They are the real ones, on the folder of a simulated host."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+from rosterd_ctl.remote.running import ROOT
+from rosterd_node.lock import copier
+
+
+def run_helper(docker, container):
+    """Run a container's entrypoint to its end, and return its exit code and its output."""
+    sources = [bind.partition(":")[0] for bind in container.binds]
+    for source in sources:  # the engine creates what a bind lacks
+        if not source.startswith("/"):
+            docker.create_volume(source)
+        if not _real_path(docker, source).exists():
+            _real_path(docker, source).mkdir(parents=True)
+    if copier.MODULE in container.entrypoint:
+        return _copy(docker, json.loads(container.entrypoint[-1]), sources[0])
+    return _run_on_projects(docker, container.entrypoint)
+
+
+def _real_path(docker, source):
+    """The warden knows its folder by the real path already."""
+    return docker.path_of(source.removeprefix(str(docker.root)))
+
+
+def _copy(docker, request, folder):
+    live = {source: docker.path_of(source) for source in request["sources"]}
+    try:
+        copier.carry_out(request, _real_path(docker, folder), live)
+    except OSError as error:
+        return 1, str(error)
+    return 0, ""
+
+
+def _run_on_projects(docker, command):
+    paths = [word for word in command if word.startswith("/")]
+    assert all(path.startswith(ROOT) and ".." not in path for path in paths), f"{command} leaves the projects' folder"
+    words = [str(docker.path_of(word)) if word in paths else word for word in command]
+    done = subprocess.run(words, capture_output=True, text=True, check=False, cwd=docker.root)
+    return done.returncode, (done.stdout + done.stderr).replace(str(docker.root), "")
