@@ -152,6 +152,8 @@ def one_off(
     ends_by_itself = service.kind is Kind.MIGRATION or history.is_job(name)
     if not has_command and not ends_by_itself:
         raise Refused(f"this would start a second {name}: give a command, as in {rosterctl('run', name, 'sh')}")
+    if service.kind is Kind.MIGRATION and not has_command:
+        _require_decided(service, history)
     names = {other.name: _host_names(other, history) for other in project.services.values()}
     definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
     placed = definitions.placement.hosts[name]
@@ -162,6 +164,20 @@ def one_off(
     if project.data_of(service) and _may_restore_snapshot(history):
         raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
     return OneOff(definitions, service, host, release)
+
+
+def _require_decided(migration: Service, history: History) -> None:
+    """Raise Refused while a release with another version of a migration is open, and may be the one that serves."""
+    release = history.unfinished
+    if release is None or release.is_restart:
+        return
+    other = release.services.get(migration.name)
+    if other is None or other.version != migration.version:
+        remedy = rosterctl("rollback") if release.rollback_to else rosterctl("deploy")
+        raise Refused(
+            f"release {release.number} is unfinished, and changes {migration.name}: wait for its end. "
+            f"If its run has died, run {remedy} first"
+        )
 
 
 def _may_restore_snapshot(history: History) -> bool:
