@@ -269,6 +269,8 @@ def mounts_on(project: str, service: Service, host: HostState, layout: Layout) -
         elif not mount.source and (recorded := host.data.get(service.name, {}).get(mount.target)):
             storage = Storage.PATH if recorded.startswith("/") else Storage.VOLUME
             mounts.append(replace(mount, storage=storage, source=recorded))
+        elif not mount.source and (tried := host.tried_volumes.get(service.name, {}).get(mount.target)) in host.volumes:
+            mounts.append(replace(mount, source=str(tried)))
         else:
             mounts.append(mount)
     return mounts

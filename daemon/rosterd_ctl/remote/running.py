@@ -115,6 +115,8 @@ class HostState:
     """By the host's own clock."""
     data: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """The recorded volume or path of each writable mount, by service and target."""
+    tried_volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """The same for the anonymous volumes of the last new containers, whose release may have been undone."""
     data_images: Mapping[str, str] = field(default_factory=dict)
     """The fingerprint of the image with which each service has last run."""
     missing: frozenset[str] = frozenset()

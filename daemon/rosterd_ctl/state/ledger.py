@@ -78,6 +78,8 @@ class Ledger:
     """These have lost a verdict, and could not be removed."""
     data: dict[str, dict[str, Data]] = field(default_factory=dict)
     """By host and service."""
+    tried_volumes: dict[str, dict[str, dict[str, str]]] = field(default_factory=dict)
+    """The anonymous volumes of the last new containers, by host, service and target. An undo leaves no other trace."""
     down_after: int | None = None
     """The last release before the latest `rosterctl down`."""
     anonymous_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -101,6 +103,14 @@ class Ledger:
     def with_replicas(self, replicas: Iterable[Replica]) -> Ledger:
         known = {replica.id for replica in (*self.replicas, *self.retired)}
         return replace(self, replicas=(*self.replicas, *(replica for replica in replicas if replica.id not in known)))
+
+    def with_tried_volumes(self, host: str, container: Container, targets: Collection[str]) -> Ledger:
+        """Record what a container that is about to start has at these targets."""
+        sources = {target: mount.source for target, mount in container.mounts.items() if target in targets}
+        if not sources:
+            return self
+        on_host = self.tried_volumes.get(host, {}) | {container.service: sources}
+        return replace(self, tried_volumes=self.tried_volumes | {host: on_host})
 
     def with_failures(self, failures: Iterable[str]) -> Ledger:
         """Record why the last release has failed, although it is the one to run."""

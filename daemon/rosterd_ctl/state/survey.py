@@ -148,6 +148,7 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
         state,
         containers=_unretired(state.containers, ledger),
         data={service: data.sources for service, data in recorded.items()},
+        tried_volumes=ledger.tried_volumes.get(host.name, {}),
         data_images={service: data.image for service, data in recorded.items() if data.image},
         image_dates={data.image: data.image_date for data in recorded.values()} | dict(state.image_dates),
         missing=frozenset((sources - paths - state.volumes.keys()) | host.missing_among(paths)),

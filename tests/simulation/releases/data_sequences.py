@@ -74,6 +74,8 @@ class DataSequence:
         services["web"]["volumes"] = [self._choose_mount("uploads", UPLOADS)]
         if self._chance(0.7):
             services["web"]["x-rosterd"] = usual["x-rosterd"] | {"snapshot": "true"}
+        elif self._chance(0.6):
+            services["web"]["deploy"] = {"update_config": {"order": "start-first"}}
         network = choice([{"name": f"{PROJECT}_default"}] * 4 + [{"name": "lan"}, {"name": "lan", "external": True}])
         if network.get("external"):
             self._home.docker.create_network(network["name"])

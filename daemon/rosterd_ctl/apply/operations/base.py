@@ -156,8 +156,14 @@ class Operation(ABC):
             part.is_ready()
 
     def _record_new(self) -> None:
-        """Store the new containers before they start, so that they can be retired if their host is lost."""
-        replicas = []
+        """Store the new containers before they start, so that they can be retired if their host is lost.
+
+        Their anonymous volumes are stored too: what visitors write there has to outlast an undo.
+        """
+        records, replicas = self._trial.records, []
         for part in self.parts:
-            replicas += [Replica.of(host.name, container) for host, container in part.inspect_new()]
-        self._trial.records.add_replicas(replicas)
+            anonymous = [mount.target for mount in part.step.service.mounts if not mount.source]
+            for host, container in part.inspect_new():
+                replicas.append(Replica.of(host.name, container))
+                records.ledger = records.ledger.with_tried_volumes(host.name, container, anonymous)
+        records.add_replicas(replicas)

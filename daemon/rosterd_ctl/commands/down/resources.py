@@ -91,6 +91,7 @@ def anonymous_volumes(inventory: Inventory, history: History, ledger: Ledger) ->
     """Return the project's anonymous volumes on a host. Docker does not label these with their project."""
     host = inventory.state
     uses = [(name, set(data.sources.values())) for name, data in ledger.data.get(host.name, {}).items()]
+    uses += [(name, set(sources.values())) for name, sources in host.tried_volumes.items()]
     for container in inventory.containers:
         mounted = {mount.source for mount in container.mounts.values()}
         uses.append((container.service, mounted))
