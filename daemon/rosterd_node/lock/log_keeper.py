@@ -1,7 +1,7 @@
 """Keeps the end of a container's log in the project's folder, when the container is about to be removed.
 
-The engine goes on sending a log that it has opened, also once the container is gone. So a removal waits only for
-the opening, and the lines are read beside the release.
+The engine goes on sending a log whose files it has opened, also once the container is gone. So a removal waits only
+for the first lines, and the others are read beside the release.
 
 This is part of the warden. On a host of 0.5.0, rosterctl runs this file's text beside the warden, so it imports
 nothing of rosterd.
@@ -163,13 +163,19 @@ class LogKeeper:
 
     @contextlib.contextmanager
     def _opened(self, container: str) -> Iterator[io.BufferedIOBase]:
-        """Yield the stream of a container's log. With a terminal, the SDK would read it byte by byte."""
+        """Yield the stream of a container's log, once the engine has opened all its files.
+
+        With a terminal, the SDK would read it byte by byte.
+        """
         url = f"{self._api.base_url}/v{self._api.api_version}/containers/{container}/logs"
         params = {"stdout": 1, "stderr": 1, "timestamps": 1, "tail": MAX_LINES + 1}
         with self._api.get(url, params=params, stream=True) as response:
             response.raise_for_status()
             response.raw.auto_close = False
-            yield io.BufferedReader(response.raw)
+            stream = io.BufferedReader(response.raw)
+            # The engine responds before it unpacks the rotated files, and skips one that is gone by then.
+            stream.peek(1)
+            yield stream
 
     def _store(self, new: KeptLog, content: bytes, oldest_release: int) -> None:
         """Add a log if the disk has room for it, and delete every file that the new index does not name."""
