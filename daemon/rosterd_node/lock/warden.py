@@ -103,7 +103,7 @@ class Warden:
             case protocol.PruneShipped(kept_digests):
                 self._prune_shipped(kept_digests)
             case protocol.KeepLog(container):
-                self._log_keeper.keep(container)
+                self._log_keeper.keep(container, is_urgent=bool(self._open_swaps()))
             case _:
                 return self._copier.execute(request)
         return None

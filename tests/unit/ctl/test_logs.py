@@ -1,5 +1,6 @@
 """Logs outlast their containers on simulated hosts, and `rosterctl logs` finds the right ones."""
 
+import io
 import shutil
 from contextlib import closing
 from dataclasses import replace
@@ -87,8 +88,11 @@ def test_the_guard_keeps_the_log_of_a_dead_runs_container(world):
     assert found(world, "web", release=2) == ([], ["web app2"])
 
 
-@pytest.mark.parametrize("trouble", ["unreadable driver", "hanging driver", "full disk"])
-def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, monkeypatch, capsys):
+@pytest.mark.parametrize(
+    ("trouble", "reason"),
+    [("unreadable driver", "does not support reading"), ("hanging driver", "not ended"), ("full disk", "100 MB")],
+)
+def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, reason, monkeypatch, capsys):
     def fail(*_arguments, **_options):
         world.scheduler.sleep(3600 if trouble == "hanging driver" else 0)
         raise APIError("configured logging driver does not support reading")
@@ -99,7 +103,47 @@ def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, m
         world.web1.docker.get = fail
     release(world)
     assert found(world, "web", since=EVER) == (["web"], [])
-    assert "no log of web is kept for release 1" in capsys.readouterr().err
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert "(release 1) was not kept" in warning
+    assert reason in warning
+
+
+def delay_logs(world, seconds):
+    get = world.web1.docker.get
+
+    def slow_get(url, **options):
+        world.scheduler.sleep(seconds)
+        return get(url, **options)
+
+    world.web1.docker.get = slow_get
+
+
+def test_a_removal_waits_for_a_busy_engine(world, capsys):
+    delay_logs(world, 5)
+    release(world)
+    assert found(world, "web", "worker", release=1) == ([], ["web app1", "worker app1"])
+    assert not capsys.readouterr().err
+
+
+def test_held_requests_do_not_wait_for_a_busy_engine_and_the_gap_is_named(world, capsys):
+    delay_logs(world, 5)
+    release(world, 1, web=Behaviour.FAILS_CHECKS)
+    assert found(world, "web", release=2) == ([], [])
+    assert "(release 2) was not kept" in capsys.readouterr().err
+
+
+def test_the_lines_before_an_error_of_the_engine_are_kept(world, capsys):
+    get, error = world.web1.docker.get, b"Error grabbing logs: log message is too large\n"
+
+    def failing_get(url, **options):
+        response = get(url, **options)
+        response.raw = io.BytesIO(response.raw.read() + b"\3\0\0\0" + len(error).to_bytes(4) + error)
+        return response
+
+    world.web1.docker.get = failing_get
+    release(world)
+    assert found(world, "web", release=1) == ([], ["web app1"])
+    assert "may lack lines: Docker says: Error grabbing logs" in capsys.readouterr().err
 
 
 def test_an_unreadable_log_does_not_hide_the_cause_of_an_undo(world):

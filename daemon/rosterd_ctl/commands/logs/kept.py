@@ -42,6 +42,11 @@ class KeptLogs:
         source = f"{log.name}@{self._host.name}"
         if log.release:  # a later container may have the same name
             source += f" (release {log.release})"
+        if log.gap and not log.size:
+            print_message(f"warning: the log of {source} was not kept: {log.gap}")
+            return []
+        if log.gap:
+            print_message(f"warning: the kept log of {source} may lack lines: {log.gap}")
         content = _unpacked(self._read(f"{FOLDER}/{log.file}"))
         if content is None:
             print_message(f"warning: the kept log of {source} is missing or damaged")
