@@ -12,14 +12,15 @@ from click.testing import CliRunner
 from docker.errors import APIError
 
 from rosterd_ctl.cli.logs import logs
-from rosterd_ctl.commands.logs.choice import Choice
+from rosterd_ctl.commands.logs.choice import Choice, Life
 from rosterd_ctl.commands.logs.lines import parse_lines
 from rosterd_ctl.commands.logs.show import find_logs
 from rosterd_ctl.commands.logs.times import format_timestamp, parse_timestamp
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import project_folder
+from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_node.lock import log_keeper
 from rosterd_node.lock.log_keeper import KeptLog, end_of, worth_keeping
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link
@@ -144,6 +145,27 @@ def test_the_lines_before_an_error_of_the_engine_are_kept(world, capsys):
     release(world)
     assert found(world, "web", release=1) == ([], ["web app1"])
     assert "may lack lines: Docker says: Error grabbing logs" in capsys.readouterr().err
+
+
+def test_a_log_without_an_entry_is_missed_on_its_host_also_if_an_earlier_release_started_it():
+    first = Release(1, "2026-01-01T00:00:00Z", "", "", {}, Outcome.KEPT, replaced=("web", "worker"))
+    first = replace(first, hosts={"web": ("web1", "web2"), "worker": ("web1",)})
+    second = replace(first, number=2, replaced=("web",), hosts={"web": ("web1", "web2")})
+    history, choice = History(releases=(first, second)), Choice(since=format_timestamp(NOW))
+    assert list(choice.gaps([Life("web", 2)], history, "web1")) == [("worker", [2])]
+    assert list(choice.gaps([Life("web", 2)], history, "web2")) == []
+    assert list(choice.gaps([], history, "web2")) == [("web", [2])]
+
+
+def test_a_host_with_a_full_disk_is_named_and_gives_its_present_logs(world, capsys):
+    def fail(*_arguments, **_options):
+        raise APIError("", explanation="mkdir /var/lib/docker/overlay2/0-init: no space left on device")
+
+    world.web1.docker.create_container = fail
+    assert found(world, "web", since=EVER) == (["web"], [])
+    assert "the disk of web1 is full" in capsys.readouterr().err
+    with pytest.raises(CtlError, match="--since"):
+        found(world, release=1)
 
 
 def test_an_unreadable_log_does_not_hide_the_cause_of_an_undo(world):

@@ -52,13 +52,15 @@ class Choice:
         if self.release and self.release > len(history.releases):
             raise Refused(f"there is no release {self.release}: {rosterctl('history')} lists the releases")
 
-    def gaps(self, lives: Sequence[Life], history: History) -> Iterator[tuple[str, list[int]]]:
-        """Yield each service with the releases whose log is asked for, but is on no host."""
+    def gaps(self, lives: Sequence[Life], history: History, host: str) -> Iterator[tuple[str, list[int]]]:
+        """Yield each service with the releases whose log is asked for, but is not among the `lives` of a host."""
+        chosen = {release.number for release in self._releases(history)}
         missing: dict[str, list[int]] = {}
-        for release in self._releases(history):
-            present = {life.service for life in lives if life.includes(release.number)}
-            for service in filter(self.has_service, set(release.replaced) - present):
-                missing.setdefault(service, []).append(release.number)
+        for release, services in _sites_and_workers_on(host, history):
+            if release.number in chosen:
+                present = {life.service for life in lives if life.includes(release.number)}
+                for service in filter(self.has_service, services - present):
+                    missing.setdefault(service, []).append(release.number)
         yield from sorted(missing.items())
 
     def _releases(self, history: History) -> Iterator[Release]:
@@ -68,6 +70,17 @@ class Choice:
             is_later = self.until and release.time > self.until
             if self.release in (None, release.number) and not is_earlier and not is_later:
                 yield release
+
+
+def _sites_and_workers_on(host: str, history: History) -> Iterator[tuple[Release, set[str]]]:
+    """Yield each live release with the sites and workers that a host had in it, also from earlier releases."""
+    services: set[str] = set()
+    for release in history.live_releases:
+        started = {name for name in release.replaced if host in release.hosts.get(name, ())}
+        services = services.difference(release.replaced, release.removed) | started
+        if release.project:
+            services &= release.services.keys()
+        yield release, services
 
 
 def _has_run(life: Life, release: Release, history: History) -> bool:

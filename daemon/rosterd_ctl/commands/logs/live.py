@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 
 from rosterd_ctl.commands.logs.choice import Choice
 from rosterd_ctl.commands.logs.lines import Line, parse_lines
+from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import open_process
 from rosterd_ctl.remote.hosts import Host
@@ -19,15 +20,23 @@ class LiveLog:
 
     def __init__(self, host: Host, container: Container, choice: Choice) -> None:
         self._host, self._container, self._choice = host, container, choice
+        self._source = f"{container.name}@{host.name}"
         self._read_until = ""
+        self._has_failed = False
         self._follower: threading.Thread | None = None
         self._write_error: Exception | None = None
 
     def last_lines(self) -> list[Line]:
+        """Return the chosen lines so far, and warn if Docker has not delivered them all."""
         if self._choice.tail == 0:
             list(self._lines("--tail=1"))  # to learn where the new lines begin, by the host's clock
             return []
-        return list(self._lines(f"--tail={self._choice.tail or 'all'}"))
+        lines = list(self._lines(f"--tail={self._choice.tail or 'all'}"))
+        if self._has_failed:
+            reason = next((line.text for line in reversed(lines) if line.text), "docker logs has failed")
+            gap = f"lacks its lines after {self._read_until}" if self._read_until else "cannot be read"
+            print_message(f"warning: the log of {self._source} {gap}: {printable(reason)}")
+        return lines
 
     def follow(self, show: Callable[[Line], None], *, is_running: bool) -> None:
         if self._write_error:
@@ -50,6 +59,7 @@ class LiveLog:
         with open_process(
             command, self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
         ) as docker:
-            for line in parse_lines(docker.stdout or (), f"{self._container.name}@{self._host.name}", self._read_until):
+            for line in parse_lines(docker.stdout or (), self._source, self._read_until):
                 self._read_until = max(self._read_until, line.stamp)
                 yield line
+        self._has_failed = docker.returncode != 0

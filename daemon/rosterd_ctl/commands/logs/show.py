@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 import click
+from docker.errors import APIError
 
 from rosterd_ctl.commands.logs.choice import Choice, Life
 from rosterd_ctl.commands.logs.kept import KeptLogs, life_of
@@ -18,9 +19,10 @@ from rosterd_ctl.commands.logs.times import format_timestamp
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.checkout import Targets
+from rosterd_ctl.remote.engine import describe_error
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
 from rosterd_ctl.remote.running import ROOT, Container, parse_container
 from rosterd_ctl.state.history import History, newest
@@ -42,6 +44,8 @@ class Found:
     history: History
     live: Sequence[tuple[Host, Container]]
     kept_lines: Sequence[Line] = ()
+    unread_hosts: Sequence[str] = ()
+    """Those whose kept logs cannot be read."""
 
 
 def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: bool) -> None:
@@ -70,6 +74,8 @@ def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: boo
         show(line)
     if follow:
         wait_until(follow_until_end, limit_s=None, poll_s=LOOK_AGAIN_S)
+    if found.unread_hosts:
+        raise CtlError(f"the logs of removed containers on {', '.join(found.unread_hosts)} are left out: see above")
 
 
 def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
@@ -79,25 +85,55 @@ def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
         _require_services([_life_of(container) for _, container in live], targets, choice)
         return Found(History(), live)
     with contextlib.ExitStack() as stack:
-        windows = {host: stack.enter_context(host.engine.mounted(host.image, ROOT)) for host in hosts}
-        stores = [KeptLogs(host, window, targets.project) for host, window in windows.items()]
-        history = newest(store.history() for store in stores)
+        stores = _open_stores(stack, hosts, targets.project)
+        unread = [host.name for host in hosts if host not in stores]
+        if choice.release and not stores:
+            raise CtlError(f"--release needs the history on {', '.join(unread)}: give --since for the present logs")
+        history = newest([History(), *(store.history() for store in stores.values())])
         choice.require_release(history)
-        for name, url in history.layout.urls.items():
-            if url not in targets.urls and all(host.name != name for host in hosts):
-                print_message(f"note: the project has logs on {name} too: add --on {url}")
+        _print_other_hosts(hosts, targets, history)
         live = [(host, container) for host, container in live if choice.has_life(_life_of(container), history)]
-        lives, lines = [_life_of(container) for _, container in live], []
+        lives: dict[Host, list[Life]] = {host: [] for host in hosts}
+        for host, container in live:
+            lives[host].append(_life_of(container))
+        lines = []
         present = {container.id for _, container in live}  # a removal may have failed after its log was kept
-        for store in stores:
+        for host, store in stores.items():
             for log in store.listed():
                 if log.id not in present and choice.has_service(log.service) and choice.has_life(life_of(log), history):
-                    lives.append(life_of(log))
+                    lives[host].append(life_of(log))
                     lines += store.lines(log, choice)
-    _require_services(lives, targets, choice)
-    for service, numbers in choice.gaps(lives, history):
-        print_message(f"note: no log of {service} is kept for release {', '.join(map(str, numbers))}")
-    return Found(history, live, lines)
+    if not unread:
+        _require_services([life for host in hosts for life in lives[host]], targets, choice)
+    for host in stores:
+        _print_gaps(host.name, lives[host], history, choice)
+    return Found(history, live, lines, unread)
+
+
+def _print_other_hosts(hosts: Sequence[Host], targets: Targets, history: History) -> None:
+    for name, url in history.layout.urls.items():
+        if url not in targets.urls and all(host.name != name for host in hosts):
+            print_message(f"note: the project has logs on {name} too: add --on {url}")
+
+
+def _print_gaps(host: str, lives: Sequence[Life], history: History, choice: Choice) -> None:
+    for service, numbers in choice.gaps(lives, history, host):
+        print_message(f"note: no log of {service} is kept for release {', '.join(map(str, numbers))} on {host}")
+
+
+def _open_stores(stack: contextlib.ExitStack, hosts: Sequence[Host], project: str) -> dict[Host, KeptLogs]:
+    """Return the kept logs of each host that can create a container, which one with a full disk cannot."""
+    stores = {}
+    for host in hosts:
+        try:
+            window = stack.enter_context(host.engine.mounted(host.image, ROOT))
+        except APIError as error:
+            print_message(f"warning: the kept logs on {host.name} cannot be read. {describe_error(error)}")
+            if "no space left" in str(error.explanation):
+                print_message(f"warning: the disk of {host.name} is full, so Docker drops all new lines there")
+        else:
+            stores[host] = KeptLogs(host, window, project)
+    return stores
 
 
 def _is_about_project(choice: Choice) -> bool:
