@@ -331,7 +331,7 @@ class Planner:
         present = {each.service for host in self._hosts for each in host.containers}
         if self._request.is_rollback:
             present = set(filter(self._history.project_with, present))  # also what a partial release has left
-            present -= set(filter(self._is_running_migration, present))
+            present = {name for name in present if not self._is_running_migration(name)}
         return sorted(present - self._services.keys() - set(self._request.inactive))
 
     def _is_running_migration(self, name: str) -> bool:
