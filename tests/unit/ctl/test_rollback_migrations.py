@@ -15,7 +15,6 @@ from rosterd_ctl.transfer.artifacts import SENT_IMAGES
 from rosterd_node.lock.protocol import HISTORY
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import PROJECT, Accident, World
-from tests.unit.ctl.test_releases import ends
 
 
 @pytest.fixture
@@ -25,9 +24,13 @@ def world(tmp_path):
         yield world
 
 
+def ends(command, exit_code, words=""):
+    assert (command.exit_code, words in command.last_line) == (exit_code, True), command.output
+
+
 def release(world, image="app"):
     world.build(image)
-    return ends(world.deploy(), 0)
+    ends(world.deploy(), 0)
 
 
 def migration(world):
